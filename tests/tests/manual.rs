@@ -48,10 +48,10 @@ fn ci_runs_every_other_command_of_the_readme() {
     }
 }
 
-fn pages_below(dir: &Path) -> Vec<PathBuf> {
+fn files_below(dir: &Path, kind: &str) -> Vec<PathBuf> {
     let paths = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
-    let files = paths.flat_map(|path| if path.is_dir() { pages_below(&path) } else { vec![path] });
-    files.filter(|path| path.extension().is_some_and(|extension| extension == "md")).collect()
+    let files = paths.flat_map(|path| if path.is_dir() { files_below(&path, kind) } else { vec![path] });
+    files.filter(|path| path.extension().is_some_and(|extension| extension == kind)).collect()
 }
 
 /// The anchor that Markdown renderers give a heading.
@@ -64,7 +64,7 @@ fn anchor(heading: &str) -> String {
 fn every_link_leads_to_a_file_and_heading() {
     let others = ["README.md", "CHANGELOG.md", "node/ARCHITECTURE.md", "tests/RESULTS.md", "tests/CORE_TESTS.md"];
     let mut broken = Vec::new();
-    for page in pages_below(&root().join("node/docs")).into_iter().chain(others.map(|page| root().join(page))) {
+    for page in files_below(&root().join("node/docs"), "md").into_iter().chain(others.map(|page| root().join(page))) {
         let text = fs::read_to_string(&page).unwrap();
         let links = text.split("](").skip(1).map(|rest| rest.split(')').next().unwrap());
         for link in links.filter(|link| !link.contains("://")) {
@@ -77,4 +77,19 @@ fn every_link_leads_to_a_file_and_heading() {
         }
     }
     assert!(broken.is_empty(), "{broken:#?}");
+}
+
+#[test]
+fn each_guarantee_names_a_test_that_exists() {
+    let page = fs::read_to_string(root().join("node/docs/guarantees.md")).unwrap();
+    let is_guarantee = |line: &&str| line.split_once(". ").is_some_and(|(number, _)| number.parse::<u8>().is_ok());
+    let tests =
+        Vec::from_iter(page.lines().filter(|line| line.starts_with("| ")).filter_map(|row| row.split('`').nth(1)));
+    assert_eq!(page.lines().filter(is_guarantee).count(), tests.len());
+    assert!((1..=15).contains(&tests.len()));
+    let sources = ["node/sim/tests", "tss-wallet/tests"].iter().flat_map(|dir| files_below(&root().join(dir), "rs"));
+    let sources = String::from_iter(sources.map(|file| fs::read_to_string(file).unwrap()));
+    for test in tests {
+        assert!(sources.contains(&format!("fn {test}()")), "{test}");
+    }
 }

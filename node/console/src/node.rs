@@ -178,13 +178,20 @@ impl Client {
         let mut requests: Vec<Value> = Vec::new();
         // Without a wallet the call also lists the requests of the only loaded wallet, so it comes last.
         for wallet in wallets.iter().map(|name| Some(name.as_str())).chain(invitations.then_some(None)) {
+            // Only a review shows the requests with their rejections. Menus and feeds just peek.
+            let is_reviewed = review && wallet.is_some();
             let rows =
-                match self.for_wallet(wallet).call("listpendingapprovals", json!([review && wallet.is_some()])).await {
+                match self.for_wallet(wallet).call("listpendingapprovals", json!([is_reviewed, !is_reviewed])).await {
                     Ok(Value::Array(rows)) => rows,
                     Err(error) if error.code == CallError::FORBIDDEN => return Err(error),
                     // The wallet has requests, and only their review has failed.
                     Err(error)
-                        if review && self.for_wallet(wallet).get::<Value>("listpendingapprovals").await.is_ok() =>
+                        if review
+                            && self
+                                .for_wallet(wallet)
+                                .call::<Value>("listpendingapprovals", json!([false, true]))
+                                .await
+                                .is_ok() =>
                     {
                         return Err(error);
                     }

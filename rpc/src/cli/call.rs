@@ -21,6 +21,14 @@ const NO_TIMEOUT: Duration = Duration::from_secs(5 * 365 * 24 * 3600);
 /// Between two attempts with -rpcwait.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
+const PAYMENT_GOES_ON: &str = "The payment may still be made: see listsigningsessions. Within an hour, repeating this command on the same node \
+                               returns that payment, and makes no second one.";
+
+/// Whether a request makes a payment that its retry would join.
+fn is_payment(request: &Value) -> bool {
+    matches!(request.member("method").val_str(), "sendtoaddress" | "sendmany" | "send")
+}
+
 /// A request object.
 pub fn request(method: &str, params: Value, id: Value) -> Value {
     Value::obj().with("method", method).with("params", params).with("id", id).with("jsonrpc", "2.0")
@@ -74,6 +82,9 @@ impl<'a> Client<'a> {
                 }
                 Err(CliError::Connection(text)) if wait => {
                     return Err(CliError::Connection(format!("timeout on transient error: {text}")));
+                }
+                Err(CliError::Connection(text)) if text.contains("(timeout)") && is_payment(&request) => {
+                    return Err(CliError::Connection(format!("{text}\n\n{PAYMENT_GOES_ON}")));
                 }
                 other => return other,
             }

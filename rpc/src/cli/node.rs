@@ -82,20 +82,22 @@ impl<'a> Node<'a> {
     }
 
     /// The rows of a list method. There are none if it needs a wallet that is not loaded.
-    fn rows(&self, method: &str) -> Result<Vec<Value>, CliError> {
+    fn rows(&self, method: &str, params: Value) -> Result<Vec<Value>, CliError> {
         let lacks_wallet = [code::RPC_WALLET_NOT_FOUND, code::RPC_WALLET_NOT_SPECIFIED];
-        match self.attempt(method, Value::Null)? {
+        match self.attempt(method, params)? {
             Err(refusal) if lacks_wallet.into_iter().any(|code| refusal.has_code(code)) => Ok(Vec::new()),
             result => Ok(items(&result?).to_vec()),
         }
     }
 
+    /// The pending requests, which do not count as shown to the user. A node of 0.3.0 or earlier knows no `peek`.
     pub fn approvals(&self) -> Result<Vec<Value>, CliError> {
-        self.rows("listpendingapprovals")
+        self.rows("listpendingapprovals", Value::arr([false, true]))
+            .or_else(|_| self.rows("listpendingapprovals", Value::Null))
     }
 
     pub fn sessions(&self) -> Result<Vec<Value>, CliError> {
-        self.rows("listsigningsessions")
+        self.rows("listsigningsessions", Value::Null)
     }
 
     /// The loaded wallets that have a quorum, each with its `getquoruminfo`.

@@ -34,7 +34,7 @@ const PAGE: &[Arg] = &[Arg::opt("count", Kind::Num), Arg::opt("skip", Kind::Num)
 pub(super) const METHODS: &[Method] = &[
     Method::ours(
         "listpendingapprovals",
-        &[Arg::opt("review", Kind::Bool)],
+        &[Arg::opt("review", Kind::Bool), Arg::opt("peek", Kind::Bool)],
         "Lists the requests that wait for this member's operator.",
         local!(listpendingapprovals),
     ),
@@ -116,6 +116,13 @@ fn pending(ctx: &Ctx) -> Result<Vec<ApprovalRequest>, RpcError> {
 async fn listpendingapprovals(ctx: Ctx, args: Args) -> RpcResult {
     let (network, reviews) = (ctx.wallets()?.network(), args.opt_bool(0)?.unwrap_or(false));
     let (requests, mut outside) = (pending(&ctx)?, BTreeMap::new());
+    // First, so that a rejection that arrives meanwhile is shown without counting as seen, and not the reverse.
+    if !args.opt_bool(1)?.unwrap_or(false) {
+        for row in &requests {
+            let wallet = row.wallet.as_deref().and_then(|name| ctx.wallets().ok()?.get(name));
+            wallet.into_iter().for_each(|wallet| wallet.note_shown(&row.approval.id));
+        }
+    }
     if reviews {
         let names: BTreeSet<String> = requests.iter().filter_map(|row| row.wallet.clone()).collect();
         for name in names {

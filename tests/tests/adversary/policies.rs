@@ -74,7 +74,8 @@ fn a_malicious_coordinator_gets_no_more_than_limits_lists_and_operators_allow() 
         follow(&wallet, json!({"rules": rules, "limits": [{"amount": limit, "seconds": 86_400}]}));
         assert_eq!(ask(2, PAID_SAT), Outcome::Refused(Refusal::NeedsApproval), "the same payment was rejected");
         wallet.call("rejectsigning", json!([wallet.call("listpendingapprovals", json!([]))[0]["id"]]));
-        is_signed(ask(2, PAID_SAT - 1));
+        // Another payment differs by more than a fee.
+        is_signed(ask(2, PAID_SAT - 100_000));
         let above = ask(3, PAID_SAT);
         assert!(matches!(above, Outcome::Refused(Refusal::Policy(Denial::Limit { .. }))), "{above:?}");
     }

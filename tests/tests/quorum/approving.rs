@@ -88,8 +88,8 @@ fn a_phone_shows_the_total_and_a_changed_address_and_a_stalled_payment_names_the
     // Carol's share locks before Bob approves.
     carol.call("encryptwallet", json!(["plum river socket owl"]));
     browser.click(&phone, "Approve");
-    browser.wait_for(&phone, "#history", "carol: its share is locked");
-    office.read(0, "#status", "carol: its share is locked");
+    browser.wait_for(&phone, "#history", "The share is locked on carol");
+    office.read(0, "#status", "The share is locked on carol");
     assert!(office.click(2, "Approvals", "March payroll").contains("Unlock it"));
     carol.call("walletpassphrase", json!(["plum river socket owl", 600]));
     office.read(0, "#status header", "Sent");

@@ -151,6 +151,8 @@ fn events_arrive_signed_over_https_and_survive_an_outage_and_a_crash() {
         c.try_call("rejectsigning", json!([request["id"], "no"])).is_ok()
     });
     assert_eq!(event("decision.rejected", "/id", &request["id"])["data"]["answer"]["member"], quorum.peer_ids[2]);
+    // The approver looks at the rejection before overruling it.
+    b.call("listpendingapprovals", json!([]));
     b.call("approvesigning", json!([request["id"]]));
     event("decision.approved", "/id", &request["id"]);
     let paid = event("decision.ended", "/state", &json!("paid"))["data"]["txid"].clone();

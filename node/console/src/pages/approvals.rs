@@ -110,6 +110,9 @@ fn warnings(page: &Page, request: &Request) -> Markup {
         @if let Some(obstacle) = request.obstacle.as_ref().filter(|obstacle| !obstacle.is_approval()) {
             (banner(Tone::Warn, prose(page, &obstacle.message)))
         }
+        @if request.answers.iter().any(|answer| !answer.approved) {
+            (banner(Tone::Bad, html! { strong { "Another operator has rejected this payment." } " Approving it overrules that." }))
+        }
         @if !request.earlier_answers.is_empty() {
             (banner(Tone::Warn, html! { strong { "This payment was rejected before." } (answers(page, &request.earlier_answers)) }))
         }
@@ -161,7 +164,7 @@ pub async fn approve(page: Page) -> Response {
     page.finish("/approvals", approve_as_shown(&page).await)
 }
 
-/// Every page lists the requests for its menu, so only the form knows which rejections the user has seen.
+/// Another tab may have listed the request since, so only the form knows which rejections the user has seen.
 async fn approve_as_shown(page: &Page) -> CallResult<Outcome> {
     const REJECTED: &str = "Not approved: someone has rejected this payment since the page was loaded. Read the reason, and \
                             approve again only if the payment is right.";

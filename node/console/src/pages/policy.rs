@@ -12,7 +12,7 @@ use serde_json::json;
 use self::change::{Current, propose, question, scheduled};
 use crate::markup::format::{btc, duration};
 use crate::markup::icon::Icon;
-use crate::markup::{Tone, badge, banner, card, card_with, empty, table};
+use crate::markup::{Tone, badge, banner, card, card_with, empty, hidden, table};
 use crate::node::{CallError, CallResult};
 use crate::page::Page;
 use crate::quorum::Quorum;
@@ -35,6 +35,15 @@ async fn content(page: &Page) -> CallResult<Markup> {
     Ok(html! {
         p.lead { "The policy decides what this node signs. Every member has its own, so enough of the others can sign without it." }
         @if let Some(proposal) = page.outcome.shown() { (question(page, proposal)) }
+        @for warning in quorum.info.warning_details.iter().filter(|warning| warning.kind == "policy_unconfirmed") {
+            (banner(Tone::Warn, html! {
+                p { (prose(page, &warning.message)) }
+                (page.post("/policy", "actions", html! {
+                    (editable.version_field()) (hidden("policy", &editable.policy.to_string()))
+                    button.primary { "Confirm the rules in force" }
+                }))
+            }))
+        }
         @if let Some(change) = &current.scheduled { (scheduled(page, change)) }
         (card_with("Rules in force", version, html! {
             (summary(page, &quorum, policy))

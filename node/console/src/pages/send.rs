@@ -61,7 +61,8 @@ async fn status(page: &Page) -> CallResult<Markup> {
     let subject = Subject::find(page, payment, row.as_ref()).await;
     let superseded = row.filter(|row| !row.status.counts_toward_balance());
     let state = superseded.as_ref().map_or_else(|| badge(tone, state), history::status);
-    let requests = page.rpc.get::<Vec<Request>>("listpendingapprovals").await.unwrap_or_default();
+    let requests =
+        page.rpc.call::<Vec<Request>>("listpendingapprovals", json!([false, true])).await.unwrap_or_default();
     let asks_operator = requests.iter().any(|request| request.txid.as_deref() == Some(txid));
     Ok(html! {
         @if let Some(subject) = &subject { (subject) }

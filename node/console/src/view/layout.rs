@@ -77,6 +77,10 @@ pub fn no_wallet(page: &Page) -> Markup {
         } @else {
             p { "The node's administrator creates it together with the other members." }
         }
+        p.muted {
+            "If this node has had a wallet, it is unloaded or damaged. " code { "keyless-cli loadwallet" }
+            " loads it, or names the remedy."
+        }
     };
     empty(Icon::Members, "No wallet yet", explanation)
 }

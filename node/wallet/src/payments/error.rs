@@ -53,8 +53,9 @@ pub enum WaitError {
     )]
     StillWaiting { session: SessionId },
     #[error(
-        "Error: a call for the same payment was cut off on {}, where the payment continues by itself \
-         (listpaymentrequests, or listsigningsessions there, shows it as {:.8}). Nothing was paid now. To pay a second time, give an idempotency_key",
+        "Error: a call for the same payment was cut off on {}, where that payment is made or continues by itself \
+         (listpaymentrequests, or listsigningsessions there, shows it as {:.8}). Repeat the call there to get its txid. This \
+         call has paid nothing. To pay a second time, give an idempotency_key",
         peer_name(.member),
         .request.to_string()
     )]

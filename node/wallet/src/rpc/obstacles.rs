@@ -35,9 +35,10 @@ fn describe(PaymentObstacle { kind, members }: PaymentObstacle) -> Obstacle {
     let members = Vec::from_iter(members.iter().map(peer_name));
     let names = members.join(", ");
     let (kind, message) = match kind {
-        ObstacleKind::Approval => {
-            (ObstacleType::Approval, format!("It waits for approval on {names}. Run keyless-cli -approve there."))
-        }
+        ObstacleKind::Approval => (
+            ObstacleType::Approval,
+            format!("It waits for approval on {names}. Run keyless-cli -approve there, with the wallet loaded."),
+        ),
         ObstacleKind::Locked => {
             (ObstacleType::Locked, format!("The share is locked on {names}. Unlock it there with walletpassphrase."))
         }

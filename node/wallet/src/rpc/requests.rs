@@ -57,19 +57,19 @@ pub(crate) fn payment_record(ledger: &SharedLedger, keys: &Keys, all: &[Record],
     listed
 }
 
-/// What the record tells the approver of a request. The current user then counts as knowing of its rejections.
+/// Notes that the current user is shown a request with its rejections.
+pub(crate) fn note_shown(Keys { quorum, share_state }: &Keys, request: &[u8; 32], now: u64) {
+    let user = keyless_rpc::caller::user().as_deref().map(user_name);
+    let rejections = rejections::to_overrule(quorum.core().me(), share_state, request, now);
+    share_state.enforcer().note_listed(request, user, rejections);
+}
+
+/// What the record tells the approver of a request.
 pub(crate) fn approval_context(keys: &Keys, request: &[u8; 32], now: u64) -> Option<ApprovalContext> {
     let (cosigner, share_state, question) = local_cosigners(keys).into_iter().find_map(|(cosigner, share_state)| {
         let (question, _) = share_state.enforcer().approval(request)?;
         Some((cosigner, share_state, question))
     })?;
-    // First, so that a rejection that arrives meanwhile is shown without counting as known, and not the reverse.
-    let user = keyless_rpc::caller::user().as_deref().map(user_name);
-    share_state.enforcer().note_listed(
-        request,
-        user,
-        rejections::to_overrule(cosigner.me(), &share_state, request, now),
-    );
     let (version, mut others) = (question.version()?, record::list(cosigner.peers(), &share_state, false, now));
     others.retain(|record| record.id != *request);
     let listed = &version.recipients[..version.recipients.len().min(MAX_RECIPIENTS)];

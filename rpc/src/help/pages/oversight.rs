@@ -210,8 +210,12 @@ const ACCUSATION: &[Field] = &[
 
 pub(super) const PAGES: &[Page] = &[
     page("listpendingapprovals")
-        .params(&[param("review", "Add user, total and unusual to each transaction. This reads the recent history.")
-            .default("false")])
+        .params(&[
+            param("review", "Add user, total and unusual to each transaction. This reads the recent history.")
+                .default("false"),
+            param("peek", "No person reads the result, so the user does not count as having seen the rejections in it.")
+                .default("false"),
+        ])
         .details(&["A request is a transaction, a message or a change of shares. If the request path names no \
                     wallet, the list covers all loaded wallets, and the wallets that other members want this node \
                     to join."])

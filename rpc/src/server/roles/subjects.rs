@@ -28,9 +28,8 @@ pub async fn check(dispatcher: &Dispatcher, method: &str, params: &Value, ctx: &
     let prefix = args.str(0)?.to_ascii_lowercase();
     let mut kinds = Vec::new();
     for list in lists {
-        // Not as the user, who would then count as having seen the listed rejections.
-        let ctx = Ctx { user: String::new(), ..ctx.clone() };
-        let rows = dispatcher.call_for_value(list, &Value::Arr(Vec::new()), ctx).await?;
+        let peek = (*list == "listpendingapprovals").then_some(true);
+        let rows = dispatcher.call_for_value(list, &Value::obj().with_opt("peek", peek), ctx.clone()).await?;
         let is_named = |row: &&Value| row.member("id").as_str().is_some_and(|id| id.starts_with(&prefix));
         let kind = |row: &Value| match *list {
             "listpaymentrequests" => "payment".to_owned(),

@@ -183,6 +183,7 @@ async fn coordinate(
                 answers_by: started + Duration::from_secs(terms.approval_seconds),
                 agreed: RefCell::default(),
                 approvals: RefCell::new(approvals.to_vec()),
+                coins: RefCell::default(),
                 last_taken: Cell::new(None),
                 later: Cell::new(false),
                 lost: Cell::new(Duration::ZERO),
@@ -248,6 +249,8 @@ struct Request<'a> {
     agreed: RefCell<BTreeSet<PartyIndex>>,
     /// The signed approvals collected so far.
     approvals: RefCell<Vec<SignedApproval>>,
+    /// This member's reservation of the coins against other coordinators. It is given up while operators are awaited.
+    coins: RefCell<Option<ReservedCoins>>,
     /// A coin that a member reported as taken when such a report no longer ended the request.
     last_taken: Cell<Option<OutPoint>>,
     /// A member reports that another payment holds that coin or this payment's idempotency key. That payment will soon
@@ -278,7 +281,7 @@ impl Request<'_> {
             return self.delegate().await;
         }
         self.await_links().await?;
-        let mut coins = self.reserve_coins()?;
+        self.reserve_coins()?;
         idempotency::admit(self.share_state, &self.cx.me(), &self.checked)
             .map_err(|refusal| self.turned_away(refusal))?;
         self.spare_operator()?;
@@ -288,7 +291,7 @@ impl Request<'_> {
         let result = self.rounds(&mut selection, &allowed).await;
         let result = result.map_err(|error| self.name_lag(self.or_collision(error)));
         match &result {
-            Ok(_) => coins.iter_mut().for_each(ReservedCoins::signed),
+            Ok(_) => self.coins.borrow_mut().iter_mut().for_each(ReservedCoins::signed),
             Err(error) => {
                 authorize::failed(self.cx.chain, self.share_state, &allowed, error);
                 if matches!(error, QuorumError::CoinTaken(_)) && !self.terms.last_draw {

@@ -58,6 +58,9 @@ fn kind_of(missing: &Missing) -> Option<ObstacleKind> {
         Absence::Refused(Refusal::Frozen) => ObstacleKind::Frozen,
         Absence::Refused(Refusal::Locked) => ObstacleKind::Locked,
         Absence::Refused(Refusal::Expired) | Absence::ClockDiffers => ObstacleKind::Clock,
+        Absence::Refused(Refusal::CoinTaken(_)) => ObstacleKind::Unavailable(
+            "another payment uses one of its coins; finish or abort that one (listpaymentrequests)".to_owned(),
+        ),
         Absence::Offline { .. } | Absence::Silent => ObstacleKind::Offline,
         why => ObstacleKind::Unavailable(why.to_string()),
     })

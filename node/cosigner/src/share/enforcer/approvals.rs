@@ -171,7 +171,13 @@ impl PolicyEnforcer {
         let Some(question) = self.question(request) else { return Vec::new() };
         let listed = self.state().approvals.listed.get(&(*request, caller::user())).cloned();
         let shown = listed.or(question.concerns).unwrap_or_default();
-        rejections.iter().filter(|rejection| !shown.iter().any(|seen| seen.is_same(rejection))).cloned().collect()
+        let is_seen = |rejection: &Concern| {
+            shown.iter().any(|seen| match (seen, rejection) {
+                (Concern::Rejected { request, .. }, Concern::RejectedBy { request: other, .. }) => request == other,
+                _ => seen.is_same(rejection),
+            })
+        };
+        rejections.iter().filter(|rejection| !is_seen(rejection)).cloned().collect()
     }
 
     /// Records the operator's answer durably and returns the answered request.

@@ -183,6 +183,14 @@ async fn a_restored_member_finds_its_own_rejection_in_the_record() {
 }
 
 #[keyless_sim::test]
+async fn a_members_own_later_rejection_overrides_its_older_row() {
+    let gate = Gate::new("ask").await;
+    let allowed = gate.approved(Provenance::default()).await;
+    gate.publish(0, ANSWER, postcard::to_allocvec(&OperatorAnswer { rejection: Some("no".to_owned()) })).await;
+    assert_eq!(gate.release(&allowed).await, Err(Refusal::Policy(Denial::Rejected("no".to_owned()))));
+}
+
+#[keyless_sim::test]
 async fn a_rejection_that_has_expired_leaves_a_question() {
     let gate = Gate::new("ask").await;
     assert_eq!(gate.refusal(1).await, Some(Refusal::NeedsApproval));

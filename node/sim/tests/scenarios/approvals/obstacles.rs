@@ -86,6 +86,24 @@ async fn a_payment_whose_wallet_is_unloaded_is_listed_as_offline() {
 }
 
 #[keyless_sim::test]
+async fn an_approved_payment_is_not_held_up_by_another_that_waits_for_the_same_coin() {
+    let office = Office::new(["ask"; 3]).await;
+    let coin = office.list(0, "listunspent").await.remove(0);
+    let (first, second) = (office.draft(&[&coin], 2).await, office.draft(&[&coin], 3).await);
+    office.send(0, &first).await;
+    let id = office.approve(0).await;
+    a_while().await;
+    office.send(2, &second).await;
+    a_while().await;
+    assert_eq!(office.list(2, "listpendingapprovals").await.len(), 2);
+    office.call(2, "approvesigning", json!([id])).await;
+    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    assert_eq!(office.0.chain.mempool_len(), 1);
+    office.listed(&id, "paid").await;
+    office.0.shutdown().await;
+}
+
+#[keyless_sim::test]
 async fn a_payment_that_lacks_the_coins_of_another_says_so() {
     let office = Office::new(["sign", "ask", "ask"]).await;
     let most = (office.call(0, "getbalance", json!([])).await.as_f64().unwrap() * 0.9).floor();

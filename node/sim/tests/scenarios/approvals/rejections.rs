@@ -57,8 +57,9 @@ async fn an_approval_from_a_listing_without_the_rejection_does_not_count() {
         }
         let id = office.reject(2).await;
         a_while().await;
-        // What a colleague has seen is not what this user knows.
+        // What a colleague or a monitor has listed is not what this user knows.
         office.user(1, "colleague").call("listpendingapprovals", json!([])).await.unwrap();
+        office.call(1, "listpendingapprovals", json!({"peek": true})).await;
         let first = office.call(1, "approvesigning", json!([id])).await;
         assert_eq!(first["asked_again"], true);
         assert!(first["warnings"][0].as_str().unwrap().contains("paid already"), "{first}");

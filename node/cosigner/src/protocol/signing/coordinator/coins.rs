@@ -12,7 +12,6 @@ use crate::protocol::signing::authorize::{self, Allowed};
 use crate::protocol::signing::collision;
 use crate::protocol::signing::coordinator::Request;
 use crate::protocol::signing::coordinator::selection::Selection;
-use crate::share::reservations::coins::ReservedCoins;
 use crate::timeouts::{PROMPT_REFUSAL, SPENT_COIN_POLL};
 use crate::validate::facts;
 use crate::validate::mempool::is_about_coins;
@@ -20,11 +19,14 @@ use crate::wire::CoinChoice;
 use crate::wire::refusal::Refusal;
 
 impl Request<'_> {
-    /// Reserves the coins at this member, if the wallet selected them.
-    pub(super) fn reserve_coins(&self) -> Result<Option<ReservedCoins>, QuorumError> {
-        let (CoinChoice::Wallet, Some(txid)) = (self.terms.coins, self.checked.txid) else { return Ok(None) };
-        let reserved = collision::reserve(self.cx.signer(), self.share_state, self.cx.me(), txid, &self.checked);
-        reserved.map(Some).map_err(|refusal| self.own_refusal(refusal))
+    /// Reserves the coins at this member, if the wallet selected them and they are not reserved.
+    pub(super) fn reserve_coins(&self) -> Result<(), QuorumError> {
+        let (CoinChoice::Wallet, Some(txid)) = (self.terms.coins, self.checked.txid) else { return Ok(()) };
+        if self.coins.borrow().is_none() {
+            let reserved = collision::reserve(self.cx.signer(), self.share_state, self.cx.me(), txid, &self.checked);
+            self.coins.replace(Some(reserved.map_err(|refusal| self.own_refusal(refusal))?));
+        }
+        Ok(())
     }
 
     fn own_refusal(&self, refusal: Refusal) -> QuorumError {
@@ -90,6 +92,7 @@ impl Request<'_> {
             return Err(QuorumError::CoinTaken(coin));
         }
         if self.may_select_again() {
+            self.reserve_coins()?;
             collision::release(self.share_state, self.cx.me(), &self.checked)
                 .map_err(|refusal| self.own_refusal(refusal))?;
         }

@@ -125,6 +125,10 @@ impl Request<'_> {
     ) -> Result<(), QuorumError> {
         // Approval can take long, and a share that is locked in the meantime must not stay in memory.
         self.opened.take();
+        // Of two payments that wait for one coin, the first to be approved is made.
+        if !self.released.get() {
+            self.coins.take();
+        }
         let asked = Vec::from_iter(asked);
         let name_missing = |error| match error {
             QuorumError::Withdrawn(Ending::Expired) => {
