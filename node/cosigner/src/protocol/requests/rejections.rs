@@ -161,11 +161,18 @@ fn published(share_state: &EpochState, request: [u8; 32]) -> impl Iterator<Item 
 /// The rejections that an approval of a question would overrule.
 pub fn to_overrule(me: MemberId, share_state: &EpochState, request: &[u8; 32], now: u64) -> Vec<Concern> {
     let Some((question, _)) = share_state.enforcer().approval(request) else { return Vec::new() };
-    let known = known(me, share_state, request, &Subject::of_question(&question), now);
+    let subject = Subject::of_question(&question);
+    let (known, questions) = (known(me, share_state, request, &subject, now), subject.questions(share_state, now));
+    // As for the fee bump of a payment that this operator has approved despite a rejection.
+    let is_settled = |concern: &Concern| {
+        let mut approved = questions.iter().filter(|(_, row)| row.answer == Some(Answer::Approved));
+        !question.shows(concern) && approved.any(|(_, row)| row.shows(concern))
+    };
     let heeded = known.iter().filter(|rejection| rejection.is_heeded(share_state)).map(Rejection::concern);
+    let heeded = Vec::from_iter(heeded.filter(|concern| !is_settled(concern)));
     let reported =
         question.concerns.into_iter().flatten().filter(|concern| matches!(concern, Concern::Rejected { .. }));
-    heeded.chain(reported).collect()
+    heeded.into_iter().chain(reported).collect()
 }
 
 /// The rejections of recent requests, among `before`, for the same payment as one made at `asked`. Listings show these for good.

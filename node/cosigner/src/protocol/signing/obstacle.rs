@@ -1,10 +1,13 @@
 //! Picks the one obstacle that a waiting payment shows, from the reasons for which members take no part.
 
+use std::collections::BTreeSet;
+
 use tss_wallet::MemberId;
 
 use crate::context::parts::Publishing;
 use crate::error::{Absence, Missing, QuorumError};
-use crate::protocol::requests::{obstacles, record};
+use crate::protocol::requests::obstacles;
+use crate::protocol::requests::record::{self, GivenAnswer};
 use crate::protocol::signing::endings::is_out;
 use crate::share::epoch::EpochState;
 use crate::wire::course::{ObstacleKind, PaymentObstacle};
@@ -25,7 +28,12 @@ enum Relevance {
 
 /// Publishes the most relevant obstacle. If no member can help, the request is about to end.
 pub fn publish(cx: Publishing<'_>, share_state: &EpochState, request: &[u8; 32], missing: &[Missing]) {
-    let (me, answers) = (cx.me(), record::answers(share_state, request));
+    if let Some(obstacle) = pick(cx.me(), &record::answers(share_state, request), missing) {
+        obstacles::publish(cx, share_state, request, &obstacle);
+    }
+}
+
+fn pick(me: MemberId, answers: &[GivenAnswer], missing: &[Missing]) -> Option<PaymentObstacle> {
     let rank = |missing: &Missing| {
         let (kind, answer) = (kind_of(missing)?, answers.iter().find(|answer| answer.member == missing.member));
         let relevance = match answer {
@@ -37,16 +45,13 @@ pub fn publish(cx: Publishing<'_>, share_state: &EpochState, request: &[u8; 32],
         };
         Some(((relevance, kind), missing.member))
     };
-    let mut ranked = Vec::from_iter(missing.iter().filter_map(rank));
-    ranked.sort_unstable();
-    ranked.dedup();
-    let Some((first, _)) = ranked.first() else { return };
-    let mut members = Vec::from_iter(ranked.iter().filter(|(rank, _)| rank == first).map(|(_, member)| *member));
-    // This member cannot tell whose clock is wrong.
-    if first.1 == ObstacleKind::Clock && !members.contains(&me) {
-        members.push(me);
-    }
-    obstacles::publish(cx, share_state, request, &PaymentObstacle { kind: first.1.clone(), members });
+    let ranked = Vec::from_iter(missing.iter().filter_map(rank));
+    let first = ranked.iter().map(|(rank, _)| rank).min()?;
+    // Nobody can tell whose clock is wrong, so every member that is involved is named.
+    let is_clock = first.1 == ObstacleKind::Clock;
+    let named = ranked.iter().filter(|(rank, _)| rank == first || (is_clock && rank.1 == ObstacleKind::Clock));
+    let members = BTreeSet::from_iter(named.map(|(_, member)| *member).chain(is_clock.then_some(me)));
+    Some(PaymentObstacle { kind: first.1.clone(), members: members.into_iter().collect() })
 }
 
 fn kind_of(missing: &Missing) -> Option<ObstacleKind> {
@@ -76,4 +81,34 @@ pub fn behind(me: MemberId, error: &QuorumError) -> Vec<Missing> {
         error => Refusal::Failed(error.to_string()),
     };
     vec![Missing::refused(me, &own)]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ME: MemberId = MemberId([1; 32]);
+    const APPROVER: MemberId = MemberId([2; 32]);
+    const REJECTER: MemberId = MemberId([3; 32]);
+    const OTHER: MemberId = MemberId([4; 32]);
+
+    #[test]
+    fn the_obstacle_is_the_one_whose_removal_helps_most() {
+        let answer = |member, rejection| GivenAnswer { member, user: None, time: 0, rejection };
+        let answers = [answer(APPROVER, None), answer(REJECTER, Some("no".to_owned()))];
+        let locked = |member| Missing::refused(member, &Refusal::Locked);
+        let asked = |member| Missing::refused(member, &Refusal::NeedsApproval);
+        let apart = |member| Missing { member, why: Absence::ClockDiffers };
+        for (missing, expected) in [
+            (vec![locked(APPROVER), locked(ME)], Some((ObstacleKind::Locked, vec![ME]))),
+            (vec![asked(OTHER), locked(APPROVER)], Some((ObstacleKind::Locked, vec![APPROVER]))),
+            (vec![locked(OTHER), asked(APPROVER)], Some((ObstacleKind::Approval, vec![APPROVER]))),
+            (vec![locked(REJECTER), Missing::silent(OTHER)], Some((ObstacleKind::Offline, vec![OTHER]))),
+            (vec![apart(OTHER), apart(ME)], Some((ObstacleKind::Clock, vec![ME, OTHER]))),
+            (vec![apart(APPROVER)], Some((ObstacleKind::Clock, vec![ME, APPROVER]))),
+            (vec![locked(REJECTER)], None),
+        ] {
+            assert_eq!(pick(ME, &answers, &missing).map(|it| (it.kind, it.members)), expected, "{missing:?}");
+        }
+    }
 }
