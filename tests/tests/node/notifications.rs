@@ -232,9 +232,11 @@ fn a_payment_that_waits_for_the_operator_is_told_by_zmq_and_to_the_webhook() {
         // The list's row, and whose wallet it is; an answer is for all members that ask by then.
         let rows = wallet.call("listpendingapprovals", json!([]));
         if let Some(row) = rows.as_array().unwrap().iter().find(|row| row["member"] == body["member"]) {
-            let mut expected = row.clone();
+            let (mut announced, mut expected) = (body.clone(), row.clone());
             expected["wallet"] = json!("w");
-            assert_eq!(body, expected);
+            // The obstacle moves on from one member to the next, so it may be another by now.
+            (announced["obstacle"], expected["obstacle"]) = (Value::Null, Value::Null);
+            assert_eq!(announced, expected);
             wallet.call("approvesigning", json!([body["id"]]));
             listed = true;
         }
