@@ -103,7 +103,7 @@ impl Record {
 
     /// [`Self::at`], unless the asker is still at work on a payment well after its deadline. The clocks differ then, and a payment
     /// that is listed as expired would be sent again.
-    fn as_listed(self, peers: &Messenger, share_state: &EpochState, now: u64) -> Self {
+    fn listed_at(self, peers: &Messenger, share_state: &EpochState, now: u64) -> Self {
         let is_at_work = || {
             let obstacle = read_of::<PaymentObstacle>(share_state, OBSTACLE, &self.id, &self.asker);
             obstacle.is_some_and(|it| it.kind != ObstacleKind::Offline || it.members != [self.asker])
@@ -143,7 +143,7 @@ pub fn waiting_payments(peers: &Messenger, share_state: &EpochState, now: u64) -
         payments(share_state, Some(id)).into_iter().filter(|record| record.state.is_waiting()).collect()
     });
     let open = rows::or_warn(share_state.db(), open).into_iter().flatten();
-    open.map(|record| record.as_listed(peers, share_state, now)).filter(|record| record.state.is_waiting()).collect()
+    open.map(|record| record.listed_at(peers, share_state, now)).filter(|record| record.state.is_waiting()).collect()
 }
 
 /// One member's request for a transaction, as published.
@@ -176,7 +176,7 @@ pub(super) fn changes(share_state: &EpochState) -> Vec<Record> {
 /// All requests for payments, or all for changes of shares, oldest first.
 pub fn list(peers: &Messenger, share_state: &EpochState, of_changes: bool, now: u64) -> Vec<Record> {
     let all = if of_changes { changes(share_state) } else { payments(share_state, None) };
-    let mut all = Vec::from_iter(all.into_iter().map(|record| record.as_listed(peers, share_state, now)));
+    let mut all = Vec::from_iter(all.into_iter().map(|record| record.listed_at(peers, share_state, now)));
     // A request that is sent again within a second follows the one that it repeats. Those of 0.2.0 keep their order.
     let may_repeat = |record: &Record| !record.inputs.is_empty() && record.state.withdrawal().is_none();
     all.sort_by_key(|record| (record.asked, may_repeat(record), record.id, record.asker));
