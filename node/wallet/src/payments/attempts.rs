@@ -98,7 +98,7 @@ impl Attempts<'_> {
     ) -> Signed {
         let (has_call, session) = (failed.is_some(), self.payment.id);
         let (mut pause, mut not_before, mut missing) = (FIRST_PAUSE, Instant::now(), MissingList(Vec::new()));
-        // The members for whose sake no attempt is made.
+        // The frozen, locked or offline members that prevent an attempt.
         let mut awaited = Vec::new();
         loop {
             // It was completed before a crash or by another member, and may have been withdrawn since.
