@@ -164,8 +164,9 @@ fn a_member_killed_while_signing_leaves_no_coin_stuck() {
         }
         loaded_everywhere(&quorum, "w");
         let anyone = quorum.wallet(killer.dice.gen_range(0..3), "w");
+        // Another amount: the same one would be a retry, which only the member that lost the caller answers (guarantee 9).
         until_true("the next one is signed", SETTLED, || {
-            let sent = killer.watch(&anyone, "sendtoaddress", json!([to, "0.001"]));
+            let sent = killer.watch(&anyone, "sendtoaddress", json!([to, "0.002"]));
             sent.is_ok_and(|txid| paid.insert(txid.as_str().unwrap().to_owned()))
         });
         if killer.tries.is_multiple_of(5) {
