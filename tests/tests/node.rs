@@ -10,8 +10,6 @@ mod hostile;
 mod input;
 #[path = "node/interfaces.rs"]
 mod interfaces;
-#[path = "node/memory.rs"]
-mod memory;
 #[path = "node/notifications.rs"]
 mod notifications;
 #[path = "node/peer_log.rs"]

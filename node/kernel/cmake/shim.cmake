@@ -1,7 +1,7 @@
 # The shim, compiled with Core's own flags.
 
 set(files
-  addresses args blocks cache_pages chain compact events filters flush index_repair life load log prune
+  addresses args blocks chain compact events filters flush index_repair life load log prune
   mempool peers position_repair private relay rpc rules unconfirmed descriptors satisfy solver wipe)
 list(TRANSFORM files PREPEND "${KEYLESS_KERNEL_DIR}/shim/")
 list(TRANSFORM files APPEND ".cpp")

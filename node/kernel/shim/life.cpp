@@ -24,6 +24,7 @@
 #include <node/kernel_notifications.h>
 #include <node/warnings.h>
 #include <random.h>
+#include <rpc/register.h>
 #include <rpc/server.h>
 #include <scheduler.h>
 #include <util/fs.h>
@@ -146,7 +147,7 @@ void Start(kl_notify notify, kl_fetch fetch, void* ctx)
     g_wallet_init_interface.Construct(node);
     ConnectInterfaceSignals();
     uiInterface.InitMessage.connect(SetRPCWarmupStatus);
-    RegisterRpcCommands();
+    RegisterAllCoreRPCCommands(tableRPC);
     if (!CheckHostPortOptions(gArgs)) ThrowErrors("a port option was refused");
     StartRPC();
     node.rpc_interruption_point = RpcInterruptionPoint;

@@ -1,6 +1,5 @@
 #include "load.h"
 
-#include "cache_pages.h"
 #include "flush.h"
 #include "index_repair.h"
 #include "peers.h"
@@ -180,7 +179,6 @@ ChainstateLoadResult MakeChainman(node::NodeContext& node, const kernel::CacheSi
     if (auto applied{node::ApplyArgsManOptions(gArgs, block_options)}; !applied) return {ChainstateLoadStatus::FAILURE_FATAL, util::ErrorString(applied)};
     try {
         node.chainman = std::make_unique<ChainstateManager>(*node.shutdown_signal, chain_options, block_options);
-        ReleaseEmptyPages(node.chainman->m_validation_cache);
     } catch (const dbwrapper_error& e) {
         LogError("%s", e.what());
         return {ChainstateLoadStatus::FAILURE, _("Error opening block database")};

@@ -2,35 +2,14 @@
 #include "state.h"
 
 #include <rpc/protocol.h>
-#include <rpc/register.h>
 #include <rpc/request.h>
 #include <rpc/server.h>
-#include <rpc/util.h>
 
 #include <any>
-#include <memory>
-
-// Core exports this for its REST interface, without a header.
-RPCMethod getblockchaininfo();
 
 using namespace keyless;
 
 namespace {
-
-/**
- * Core builds a method's description, with all its help text, for every call. For getblockchaininfo, which clients poll, that
- * costs as much as the answer, so each thread keeps one. The answer is computed anew each time.
- */
-bool AnswerChainInfo(const JSONRPCRequest& request, UniValue& result, bool /*last_handler*/)
-{
-    thread_local std::unique_ptr<RPCMethod> kept;
-    // A method that has thrown may still point to its request, so it is kept only after a success.
-    std::unique_ptr<RPCMethod> method{std::move(kept)};
-    if (!method) method = std::make_unique<RPCMethod>(getblockchaininfo());
-    result = method->HandleRequest(request);
-    kept = std::move(method);
-    return true;
-}
 
 UniValue Execute(kl_in method, kl_in params, kl_in uri, kl_in user, kl_in peer, int version)
 {
@@ -54,15 +33,6 @@ UniValue Execute(kl_in method, kl_in params, kl_in uri, kl_in user, kl_in peer, 
 }
 
 } // namespace
-
-void keyless::RegisterRpcCommands()
-{
-    static CRPCCommand chain_info{"blockchain", &getblockchaininfo};
-    chain_info.actor = AnswerChainInfo;
-    // Of two handlers with one name, the first one answers.
-    tableRPC.appendCommand(chain_info.name, &chain_info);
-    RegisterAllCoreRPCCommands(tableRPC);
-}
 
 kl_buf kl_rpc(kl_in method, kl_in params, kl_in uri, kl_in user, kl_in peer, int version)
 {

@@ -74,9 +74,6 @@ void Notify(Event event, const Writer& fields);
 /** Throws the errors Core reported since the last call as one refusal (or `fallback`). */
 [[noreturn]] void ThrowErrors(const std::string& fallback);
 
-/** Fills Core's RPC table. Call before StartRPC. */
-void RegisterRpcCommands();
-
 /** Held by every call while it looks at the node; kl_shutdown waits until none is left. */
 class Call
 {

@@ -38,22 +38,6 @@ fn named_arguments_and_errors_are_cores() {
 }
 
 #[test]
-fn getblockchaininfo_is_current_when_repeated_and_after_an_error() {
-    crate::own_process!();
-    let dir = tempfile::tempdir().unwrap();
-    let node = Node::open(dir.path(), &[]);
-    assert_eq!(node.rpc("getblockchaininfo", json!([]))["blocks"], 0);
-    node.mine(1);
-    assert_eq!(node.rpc("getblockchaininfo", json!([]))["blocks"], 1);
-    let usage = node.try_rpc("getblockchaininfo", json!([1])).unwrap_err();
-    assert!(usage.message.starts_with("getblockchaininfo\n"), "{}", usage.message);
-    assert_eq!(node.rpc("getblockchaininfo", json!([]))["blocks"], 1);
-    let help = node.rpc("help", json!([]));
-    assert_eq!(help.as_str().unwrap().lines().filter(|line| *line == "getblockchaininfo").count(), 1);
-    node.close();
-}
-
-#[test]
 fn waiting_calls_end_at_stop() {
     crate::own_process!();
     let dir = tempfile::tempdir().unwrap();
