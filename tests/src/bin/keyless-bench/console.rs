@@ -13,9 +13,9 @@ use serde_json::{Value, json};
 use tss_wallet::wallet::keychain::AddressType;
 
 use crate::crowd::Crowd;
+use crate::growth::grow_to;
 use crate::live::{Live, foreign};
 use crate::stats::{Sample, ms};
-use crate::wallet::grow_to;
 
 pub const DEFAULT_SIZE: usize = 100_000;
 pub const MIN_SIZE: usize = 100;

@@ -2,7 +2,7 @@
 //! aim is missed beside bitcoind, or a policy costs too much, the exit code says so.
 //!
 //! `keyless-bench signing [--short] [2-of-3] [3-of-5]`, `keyless-bench losses [--short]`,
-//! `keyless-bench wallet [--short]`, `keyless-bench ceremonies [2-of-3] [3-of-5] [5-of-9] [7-of-10]`,
+//! `keyless-bench ceremonies [2-of-3] [3-of-5] [5-of-9] [7-of-10]`,
 //! `keyless-bench node [--short|overhead]`, `keyless-bench many-wallets [--short]`,
 //! `keyless-bench replication [--short]`, `keyless-bench console [--unspent] [COUNT]`,
 //! `keyless-bench payments [COUNT] [bech32|bech32m]`, `keyless-bench compare [ROW...] [bech32] [bech32m]`,
@@ -18,6 +18,7 @@ mod console;
 mod cpu;
 mod crowd;
 mod floor;
+mod growth;
 mod library;
 mod live;
 mod losses;
@@ -29,7 +30,6 @@ mod replication;
 mod scale;
 mod stats;
 mod sync;
-mod wallet;
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -40,7 +40,6 @@ use crate::live::{Live, type_name};
 use crate::stats::{Sample, ms};
 
 const USAGE: &str = "usage: keyless-bench signing [--short] [2-of-3] [3-of-5]\n       keyless-bench losses [--short]\n       \
-                     keyless-bench wallet [--short]\n       \
                      keyless-bench ceremonies [2-of-3] [3-of-5] [5-of-9] [7-of-10]\n       \
                      keyless-bench replication [--short]\n       \
                      keyless-bench console [--unspent] [COUNT]\n       \
@@ -84,8 +83,6 @@ fn main() -> ExitCode {
         Some((&"console", rest)) => console_command(rest, false),
         Some((&"losses", [])) => losses_command(FULL.losses),
         Some((&"losses", ["--short"])) => losses_command(SHORT.losses),
-        Some((&"wallet", [])) => wallet_command(&wallet::FULL),
-        Some((&"wallet", ["--short"])) => wallet_command(&wallet::SHORT),
         Some((&"replication", [])) => replication_command(100_000),
         Some((&"replication", ["--short"])) => replication_command(5_000),
         Some((&"node", [])) => node_command(&node::FULL),
@@ -95,12 +92,6 @@ fn main() -> ExitCode {
         Some((&"many-wallets", ["--short"])) => many_wallets_command(10),
         _ => usage(),
     }
-}
-
-fn wallet_command(runs: &wallet::Runs) -> ExitCode {
-    println!("{}", machine());
-    wallet::run(runs);
-    ExitCode::SUCCESS
 }
 
 fn console_command(args: &[&str], keeps_coins: bool) -> ExitCode {
