@@ -87,7 +87,7 @@ fn main() -> ExitCode {
         Some((&"replication", ["--short"])) => replication_command(5_000),
         Some((&"node", [])) => node_command(&node::FULL),
         Some((&"node", ["--short"])) => node_command(&node::SHORT),
-        Some((&"node", ["overhead"])) => beside_bitcoind(node::overhead::run),
+        Some((&"node", ["overhead"])) => overhead_command(),
         Some((&"many-wallets", [])) => many_wallets_command(100),
         Some((&"many-wallets", ["--short"])) => many_wallets_command(10),
         _ => usage(),
@@ -194,6 +194,14 @@ fn beside_bitcoind(run: impl FnOnce(&compare::Bitcoind) -> bool) -> ExitCode {
     };
     println!("{}", machine());
     if run(&bitcoind) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+fn overhead_command() -> ExitCode {
+    if std::env::var_os("KEYLESS_WALLET_BITCOIND").is_some() {
+        return beside_bitcoind(|bitcoind| node::overhead::run(Some(bitcoind)));
+    }
+    println!("{}", machine());
+    if node::overhead::run(None) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 fn losses_command(rounds: usize) -> ExitCode {

@@ -1,4 +1,4 @@
-//! Memory and `getblockchaininfo` on a short chain, with default options, beside a bitcoind that has a wallet.
+//! Memory and `getblockchaininfo` on a short chain, with default options, beside bitcoind.
 
 use keyless_tests::{Daemon, Options};
 use serde_json::json;
@@ -7,14 +7,19 @@ use tss_wallet::wallet::keychain::AddressType;
 use super::{Aim, CONNECTIONS, Table, compare, resident_mib, throughput};
 use crate::compare::Bitcoind;
 use crate::compare::side::{Side, WALLET, wait_until_all_idle};
+use crate::live::foreign;
 
 const COINS: usize = 10;
+/// As many as funding a wallet mines.
+const BLOCKS: usize = 102;
 const RPC_RUNS: usize = 6;
 const RPC_SECS: u64 = 1;
 
-/// Prints the table. Returns whether every aim was met.
-pub fn run(bitcoind: &Bitcoind) -> bool {
-    let options = [Options::keyless().conf("devquorum=2/3"), bitcoind.options.clone()];
+/// Prints the table. Returns whether every aim was met. Without `wallet_bitcoind`, it compares with the tests' bitcoind, which has
+/// no wallet, and leaves out the rows that need one.
+pub fn run(wallet_bitcoind: Option<&Bitcoind>) -> bool {
+    let core = wallet_bitcoind.map_or_else(Options::core, |bitcoind| bitcoind.options.clone());
+    let options = [Options::keyless().conf("devquorum=2/3"), core];
     let sides = options.map(|options| Side::new(vec![Daemon::start_new(options)]));
     let nodes = sides.each_ref().map(|side| &side.nodes[0]);
     let idle_mib = || {
@@ -23,13 +28,19 @@ pub fn run(bitcoind: &Bitcoind) -> bool {
     };
     let mut table = Table::begin();
     table.row("resident memory, idle, no wallet", idle_mib(), "MiB", Aim::AtMost(1.1));
-    for side in &sides {
-        side.create_wallet(WALLET);
-        side.fund(AddressType::Bech32, COINS);
+    if wallet_bitcoind.is_some() {
+        for side in &sides {
+            side.create_wallet(WALLET);
+            side.fund(AddressType::Bech32, COINS);
+        }
+        table.row("resident memory, one embedded wallet that has paid", idle_mib(), "MiB", Aim::AtMost(1.5));
+        let peaks = nodes.map(|node| node.peak_resident_kib() as f64 / 1_024.0);
+        table.row("peak memory until then", peaks, "MiB", Aim::AtMost(1.5));
+    } else {
+        for side in &sides {
+            side.mine(BLOCKS, &foreign(AddressType::Bech32));
+        }
     }
-    table.row("resident memory, one embedded wallet that has paid", idle_mib(), "MiB", Aim::AtMost(1.5));
-    let peaks = nodes.map(|node| node.peak_resident_kib() as f64 / 1_024.0);
-    table.row("peak memory until then", peaks, "MiB", Aim::AtMost(1.5));
     let rates = compare(RPC_RUNS, |at| throughput(nodes[at], "getblockchaininfo", &json!([]), RPC_SECS));
     table.row(&format!("getblockchaininfo, {CONNECTIONS} connections"), rates, "/s", Aim::AtLeast(1.0));
     table.finish()
