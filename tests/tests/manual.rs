@@ -63,8 +63,9 @@ fn anchor(heading: &str) -> String {
 #[test]
 fn every_link_leads_to_a_file_and_heading() {
     let others = ["README.md", "CHANGELOG.md", "node/ARCHITECTURE.md", "tests/RESULTS.md", "tests/CORE_TESTS.md"];
+    let folders = ["node/docs", ".github"].into_iter().flat_map(|folder| files_below(&root().join(folder), "md"));
     let mut broken = Vec::new();
-    for page in files_below(&root().join("node/docs"), "md").into_iter().chain(others.map(|page| root().join(page))) {
+    for page in folders.chain(others.map(|page| root().join(page))) {
         let text = fs::read_to_string(&page).unwrap();
         let links = text.split("](").skip(1).map(|rest| rest.split(')').next().unwrap());
         for link in links.filter(|link| !link.contains("://")) {
