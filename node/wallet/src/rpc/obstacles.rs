@@ -1,10 +1,10 @@
 //! The obstacles of waiting payments as RPC results.
 
+use keyless_api::approvals::{Obstacle, ObstacleType};
 use keyless_cosigner::peer_name;
 use keyless_cosigner::protocol::requests::obstacles;
 use keyless_cosigner::protocol::requests::record::{self, Record};
 use keyless_cosigner::wire::course::{ObstacleKind, PaymentObstacle};
-use keyless_rpc::wallet::backend::{Obstacle, ObstacleType};
 use tss_wallet::SessionId;
 
 use crate::payments::Payments;
@@ -21,7 +21,7 @@ pub(crate) fn of_session(keys: &Keys, payments: &Payments, id: SessionId) -> Opt
     let Some(entry) = payments.open(id) else { return of_record(keys, &record::payment_of(share_state, &id.0, &me)?) };
     if entry.lacks_coins {
         let message = "Other payments of this member hold the coins that it needs. Wait for them, or abort them.";
-        return Some(Obstacle::new(ObstacleType::Coins, vec![peer_name(&me)], message.to_owned()));
+        return Some(Obstacle { kind: ObstacleType::Coins, members: vec![peer_name(&me)], message: message.to_owned() });
     }
     if let Some((request, _)) = &entry.payment.request {
         return of_record(keys, &record::payment_of(share_state, request, &me)?);
@@ -59,5 +59,5 @@ fn describe(PaymentObstacle { kind, members }: PaymentObstacle) -> Obstacle {
             format!("Signing is not possible on {names}: {reason}. keyless-cli -quorum there shows the next step."),
         ),
     };
-    Obstacle::new(kind, members, message)
+    Obstacle { kind, members, message }
 }

@@ -111,6 +111,7 @@ pub struct PaymentRecord {
     pub outcome: Option<PaymentOutcome>,
     /// Oldest first.
     pub versions: Vec<PaymentVersion>,
+    #[doc(hidden)]
     pub obstacle: Option<Obstacle>,
 }
 
@@ -132,5 +133,6 @@ pub struct ApprovalContext {
     pub comment: Option<String>,
     pub answers: Vec<RequestAnswer>,
     pub earlier_answers: Vec<EarlierAnswer>,
+    #[doc(hidden)]
     pub obstacle: Option<Obstacle>,
 }

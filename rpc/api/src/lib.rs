@@ -1,0 +1,41 @@
+//! The results of Keyless's own RPC methods. The handlers write these types, `help` prints their doc comments, and
+//! `keyless-cli` and the console read them.
+//!
+//! This crate is internal: no documented item of a released crate names its types, so they may gain fields. A field that an older node
+//! does not send has its default. [`shape`] explains how a field's type decides its JSON.
+
+pub mod approvals;
+pub mod books;
+pub mod members;
+pub mod number;
+pub mod payments;
+pub mod policy;
+pub mod quorum;
+pub mod shape;
+pub mod shares;
+
+use serde::de::value::{Error, StrDeserializer};
+
+/// A question from a handler to the node's wallet. New work is added as a query, because the backend traits of
+/// `keyless-rpc` are released.
+pub trait Query: Send + 'static {
+    /// The wallet's answer.
+    type Reply: Send + 'static;
+}
+
+/// The variant of a result's enum that is written as this word. An unknown word gives the default variant.
+pub fn named<T: serde::de::DeserializeOwned + Default>(word: &str) -> T {
+    T::deserialize(StrDeserializer::<Error>::new(word)).unwrap_or_default()
+}
+
+/// The imports of every module of results.
+mod prelude {
+    pub(crate) use bitcoin::{Amount, SignedAmount};
+    pub(crate) use keyless_api_macros::result;
+
+    pub(crate) use crate::number::Decimal;
+    pub(crate) use crate::shape::{Brief, FeeRate, Hex, IfAny, IfTrue, Inline, Nullable, Prose};
+}
+
+#[cfg(test)]
+mod tests;

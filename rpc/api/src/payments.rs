@@ -1,0 +1,277 @@
+//! Payments from a list of recipients to a reviewed transaction, and transactions that move or replace coins.
+
+use crate::books::Label;
+use crate::prelude::*;
+use crate::shape::{Described, Field, Shape, field, object};
+
+#[result]
+pub struct Output {
+    /// The address, if the script has one.
+    pub address: Option<String>,
+    /// The output script.
+    #[serde(rename = "scriptPubKey")]
+    pub script: Hex,
+    /// The amount in BTC.
+    pub amount: Amount,
+}
+
+#[result]
+pub struct Payment {
+    pub output: Inline<Output>,
+    /// In listpendingapprovals and reviewpsbt: the wallet's successor, if it owns the address.
+    pub successor: Option<String>,
+    /// In listpendingapprovals and reviewpsbt: the recipient's label, and who set it.
+    pub label: Option<Label>,
+}
+
+/// `decoderecipients`.
+#[derive(Clone, Debug, PartialEq, serde::Serialize, serde::Deserialize)]
+#[serde(untagged)]
+pub enum Recipients {
+    Unclear { question: Question },
+    Clear(RecipientList),
+}
+
+impl Described for Recipients {
+    const SHAPE: Shape = Shape::AnyObject;
+    const RESULTS: &[Field] = &[
+        field("if every amount is clear", RecipientList::SHAPE, ""),
+        object("otherwise", "", &[field("question", Question::SHAPE, "What must be answered.")]),
+    ];
+}
+
+#[result]
+pub struct RecipientList {
+    /// In the order of the text.
+    pub recipients: Vec<Recipient>,
+    /// The sum in BTC.
+    pub total: Amount,
+    /// The lines and columns that were not used, such as a title.
+    pub skipped: Vec<String>,
+    /// "btc", if the default of unit was used.
+    pub assumed_unit: Option<String>,
+    /// What the payer should check, if anything.
+    pub warnings: IfAny<String>,
+}
+
+#[result]
+pub struct Recipient {
+    /// The address.
+    pub address: String,
+    /// The amount in BTC.
+    pub amount: Amount,
+    /// The name, or else the note. From a link, both.
+    pub label: Option<String>,
+    /// The recipient's name, which describes the address.
+    pub name: Option<String>,
+    /// The memo, which describes this payment only.
+    pub note: Option<String>,
+}
+
+#[result]
+pub struct Question {
+    /// The option that takes the answer.
+    pub option: String,
+    /// The question in words.
+    pub text: String,
+    /// The possible answers.
+    pub answers: Vec<Choice>,
+}
+
+#[result]
+pub struct Choice {
+    /// The option's value.
+    pub value: String,
+    /// What it means.
+    pub text: String,
+}
+
+/// `reviewpsbt`.
+#[result]
+pub struct Review {
+    /// The ID of the unsigned transaction.
+    pub txid: Hex,
+    /// The coins that it spends.
+    pub inputs: Vec<SpentCoin>,
+    /// The outputs other than change.
+    pub payments: Vec<Payment>,
+    /// The outputs to the wallet's change addresses.
+    pub change: Vec<Output>,
+    /// The fee in BTC.
+    pub fee: Amount,
+    /// The virtual size once signed, at most.
+    pub vsize: u64,
+    /// The lock time, or 0 if none applies.
+    pub locktime: u32,
+    /// What stands out, by this node's address book, history and waiting requests. The gravest comes first.
+    pub unusual: Vec<Finding>,
+    /// The signed transaction's ID, if the wallet already has it.
+    pub sent: Option<Hex>,
+    /// Present if other wallet transactions spend the same coins, according to this node's own records. Either they or
+    /// this transaction can confirm.
+    pub replaces: Option<Replaces>,
+}
+
+#[result]
+pub struct SpentCoin {
+    /// The transaction that created the coin.
+    pub txid: Hex,
+    /// The coin's output index.
+    pub vout: u32,
+    /// The coin's value in BTC.
+    pub amount: Amount,
+    /// Whether the coin is locked. sendpsbt spends it anyway.
+    pub locked: bool,
+    /// Whether another payment that is under way, on any member, is known to spend it.
+    pub reserved: bool,
+}
+
+#[result]
+pub struct Replaces {
+    /// Those transactions.
+    pub txids: Vec<Hex>,
+    /// "feebump" (the same payments), "cancellation" (no payments) or "different".
+    pub effect: Effect,
+    /// Present if it does not conflict with every version of that payment. The effect is then "different".
+    pub may_pay_twice: IfTrue,
+    /// Whether one of them has confirmed, so that this transaction cannot.
+    pub confirmed: bool,
+    /// Their outputs other than change.
+    pub payments: Vec<Output>,
+    /// Their fee in BTC, if known.
+    pub fee: Option<Amount>,
+    /// How much higher this transaction's fee is, if known.
+    pub extra_fee: Option<SignedAmount>,
+}
+
+#[result]
+pub enum Effect {
+    #[serde(rename = "feebump")]
+    FeeBump,
+    Cancellation,
+    #[default]
+    #[serde(other)]
+    Different,
+}
+
+#[result]
+pub struct Finding {
+    /// "lookalike" (an address resembles a known one), "new_address" (for a known name), "repeated" (the same payments
+    /// within 2016 blocks), "also_waiting" (the same payments in another request), "incomplete_history" (this node can
+    /// miss a finding) or "first_payment".
+    #[serde(rename = "type")]
+    pub kind: Unusual,
+    /// The finding in words.
+    pub message: String,
+    /// The recipients that it singles out.
+    pub recipients: Vec<SingledOut>,
+    /// The payment that is repeated.
+    pub txid: Option<Hex>,
+    /// That payment's time (Unix time).
+    pub time: Option<u64>,
+    /// The other request that waits.
+    pub request: Option<OtherRequest>,
+}
+
+#[result]
+pub enum Unusual {
+    Lookalike,
+    NewAddress,
+    Repeated,
+    AlsoWaiting,
+    IncompleteHistory,
+    FirstPayment,
+    #[default]
+    #[serde(other)]
+    Other,
+}
+
+#[result]
+pub struct SingledOut {
+    /// The recipient.
+    pub address: String,
+    /// The address that it resembles, or that has the same name.
+    pub known_address: Option<String>,
+}
+
+#[result]
+pub struct OtherRequest {
+    /// Its ID.
+    pub id: Hex,
+    /// The peer ID of the member that asks.
+    pub coordinator: String,
+    /// The RPC user who asked there.
+    pub user: Option<String>,
+    /// When it was asked (Unix time).
+    pub asked: u64,
+}
+
+/// `sendpsbt`.
+#[result]
+pub struct Started {
+    /// The transaction ID, unless there is a session.
+    pub txid: Option<Hex>,
+    /// If wait is false and signing has begun: its ID in listsigningsessions.
+    pub session: Option<Hex>,
+}
+
+#[result]
+pub struct SentOrDrafted {
+    /// The new transaction's ID, unless psbt is true.
+    pub txid: Option<Hex>,
+    /// The unsigned transaction in base64, if psbt is true.
+    pub psbt: Option<String>,
+}
+
+/// `cancelpayment`.
+#[result]
+pub struct Cancellation {
+    pub tx: Inline<SentOrDrafted>,
+    /// The original transaction's fee in BTC.
+    pub origfee: Amount,
+    /// The replacement's fee in BTC.
+    pub fee: Amount,
+    /// Problems that did not prevent the replacement. Usually empty.
+    pub errors: Vec<String>,
+}
+
+/// `bumpdeposit`.
+#[result]
+pub struct Child {
+    pub tx: Inline<SentOrDrafted>,
+    /// The child's fee in BTC.
+    pub fee: Amount,
+}
+
+/// `renewcoins`.
+#[result]
+pub struct Sweep {
+    /// The transaction's ID, unless psbt is true or no coin is due.
+    pub txid: Option<Hex>,
+    /// The unsigned transaction in base64, if psbt is true and a coin is due.
+    pub psbt: Option<String>,
+    /// The output's amount in BTC.
+    pub amount: Amount,
+    /// The fee in BTC.
+    pub fee: Amount,
+    /// How many coins the transaction spends.
+    pub inputs: usize,
+    /// How many coins are left for the next call.
+    pub remaining: usize,
+    /// How many due coins stay behind because they are locked.
+    pub locked: usize,
+    /// How many are too small to pay their fee at this rate.
+    pub uneconomic: usize,
+    /// How many cannot be spent now: unconfirmed deposits, and immature, reserved or unsolvable coins.
+    pub pending: usize,
+    /// Present only if there are any.
+    pub warnings: IfAny<String>,
+}
+
+/// `movecoins`.
+#[result]
+pub struct Move {
+    pub sweep: Inline<Sweep>,
+    /// The wallet that gets the coins.
+    pub successor: String,
+}

@@ -1,0 +1,136 @@
+//! Changes of shares and members, and backups of a share.
+
+use crate::prelude::*;
+
+/// The end of the result of every change of shares.
+#[result]
+pub struct Outcome {
+    /// How long the change took.
+    pub seconds: Decimal,
+    /// The peer IDs of the members that were left out and have no share of the new epoch, if any.
+    pub absent: IfAny<String>,
+    /// Present only if there are any.
+    pub warnings: IfAny<String>,
+}
+
+/// `refreshshares`.
+#[result]
+pub struct Refreshed {
+    /// The new epoch.
+    pub epoch: u64,
+    pub outcome: Inline<Outcome>,
+}
+
+/// `resharequorum`.
+#[result]
+pub struct Reshared {
+    /// The new epoch.
+    pub epoch: u64,
+    /// The new threshold.
+    pub threshold: u16,
+    /// The peer IDs of the members, in index order.
+    pub members: Vec<String>,
+    pub outcome: Inline<Outcome>,
+}
+
+/// `repairshare`.
+#[result]
+pub struct Repaired {
+    /// The new epoch.
+    pub epoch: u64,
+    /// The peer IDs of the members that dealt the share.
+    pub helpers: Vec<String>,
+    pub outcome: Inline<Outcome>,
+}
+
+/// `recovershare`.
+#[result]
+pub struct Recovered {
+    /// The wallet's name.
+    pub wallet: String,
+    pub repair: Inline<Repaired>,
+}
+
+/// `replacemember`.
+#[result]
+pub struct Admission {
+    /// The ID of the approval.
+    pub id: Hex,
+    /// The new machine's peer ID.
+    pub peerid: String,
+    /// The peer ID of the member that leaves.
+    pub replaces: String,
+    /// This node's setup code, with the wallet and the place to take.
+    pub line: String,
+    /// To read out to the new machine's operator.
+    pub wallet_fingerprint: String,
+    /// Present only if there are any.
+    pub warnings: IfAny<String>,
+}
+
+/// A row of `listremotewallets`.
+#[result]
+pub struct RemoteWallet {
+    /// The wallet's name.
+    pub wallet: String,
+    /// Its epoch, or null if this node is not a member.
+    pub epoch: Nullable<u64>,
+    /// Its threshold, or null if this node is not a member.
+    pub threshold: Nullable<u16>,
+    /// Its fingerprint, or null if this node is not a member.
+    pub fingerprint: Nullable<String>,
+    /// Its members. Empty if this node is not one of them.
+    pub members: Vec<RemoteMember>,
+    /// The peer IDs of the co-signers that make this claim.
+    pub reported_by: Vec<String>,
+}
+
+#[result]
+pub struct RemoteMember {
+    /// The member's peer ID.
+    pub peerid: String,
+    /// Whether this node is connected to it.
+    pub online: bool,
+    /// Whether it is this node.
+    #[serde(rename = "self")]
+    pub is_self: bool,
+}
+
+/// `suspendcosigner` and `resumecosigner`.
+#[result]
+pub struct Suspension {
+    /// The member's peer ID.
+    pub peerid: String,
+    /// Whether this node now has it suspended.
+    pub suspended: bool,
+}
+
+/// `deleteshare`.
+#[result]
+pub struct Erased {
+    /// The wallet's name.
+    pub wallet: String,
+    /// Always true.
+    pub erased: bool,
+    /// The file that preserves this member's audit log. Absent if the wallet's creation never finished.
+    pub auditlog: Option<String>,
+    /// Present only if there are any.
+    pub warnings: IfAny<String>,
+}
+
+/// `verifysharebackup`.
+#[result]
+pub struct BackupCheck {
+    /// Whether the backup can be restored.
+    pub valid: bool,
+    /// The wallet's name, if readable.
+    pub wallet: Option<String>,
+    /// The member whose share it holds, if readable.
+    pub peerid: Option<String>,
+    /// The share's epoch, if readable.
+    pub epoch: Option<u64>,
+    /// Why the backup is not valid.
+    pub reason: Option<Prose>,
+    /// True if the backup is intact, but the quorum is in a later epoch.
+    pub outdated: IfTrue,
+}
