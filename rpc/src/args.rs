@@ -156,5 +156,25 @@ pub fn hex_of(value: &Value, name: &str) -> Result<Vec<u8>, RpcError> {
     <Vec<u8> as bitcoin::hex::FromHex>::from_hex(text).map_err(|_| not_hex())
 }
 
+/// Core's `RPCTypeCheckObj` with nulls allowed and strangers refused. `known` is in alphabetical order, as Core's map.
+pub(crate) fn check_options(options: &Value, known: &[(&str, Option<&str>)]) -> Result<(), RpcError> {
+    for (name, expected) in known {
+        let member = options.member(name);
+        if let Some(expected) = expected
+            && !member.is_null()
+            && member.type_name() != *expected
+        {
+            let given = member.type_name();
+            let text = format!("JSON value of type {given} for field {name} is not of expected type {expected}");
+            return Err(RpcError::type_error(text));
+        }
+    }
+    let stranger = options.as_obj().unwrap_or_default().iter().find(|(key, _)| !known.iter().any(|(k, _)| k == key));
+    match stranger {
+        Some((key, _)) => Err(RpcError::type_error(format!("Unexpected key {key}"))),
+        None => Ok(()),
+    }
+}
+
 #[cfg(test)]
 mod tests;

@@ -1,6 +1,7 @@
 //! RPC error codes, named as Core names them in `rpc/protocol.h`, and the error every method returns.
 //!
-//! A backend gives an error a typed cause with [`RpcError::because`], and the server sends that as `error.data`.
+//! An [`Explained`] error contains a typed cause, which the server sends as `error.data`. A method of the backend traits gives
+//! its error one with [`RpcError::because`].
 
 mod cause;
 mod reason;
@@ -8,9 +9,9 @@ mod scope;
 
 use crate::json::Value;
 
-pub use self::cause::{Cause, CoreCause};
+pub use self::cause::{Cause, CoreCause, Explained};
 pub use self::reason::Reason;
-pub use self::scope::{Causes, Explained, explain};
+pub use self::scope::{Causes, explain};
 
 /// Numeric codes, as scripts read them.
 pub mod code {

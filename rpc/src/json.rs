@@ -44,6 +44,11 @@ impl Value {
         parse::parse(text)
     }
 
+    /// A result of `keyless-api`. Its maps have only strings as keys, so writing it cannot fail.
+    pub(crate) fn of(result: &impl serde::Serialize) -> Value {
+        serde_json::to_string(result).ok().and_then(|text| Value::parse(&text).ok()).unwrap_or_default()
+    }
+
     /// A double with Core's sixteen significant digits: `1`, `0.5`, `4.656542373906925e-10`.
     pub fn double(value: f64) -> Value {
         Value::Num(write::format_double(value))

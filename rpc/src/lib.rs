@@ -8,9 +8,10 @@
 //! | --- | --- |
 //! | [`server`] | sockets, HTTP/1.1, authentication, whitelist, work queue, JSON-RPC 1.0/1.1/2.0 envelopes, batches |
 //! | [`table`] | what a row of the method table is: names, argument types, usage lines |
-//! | [`methods`] | the rows of the node's methods, and those of them that are answered here |
-//! | [`wallet`] | the rows of the wallet's methods and their JSON |
-//! | `help` | arguments, results and examples in the help of wallet methods; the generated reference pages |
+//! | `declaration` | the one declaration of a method, from which its row is derived |
+//! | [`methods`] | the node's methods, and the handlers of those that are answered here |
+//! | [`wallet`] | the wallet's methods and their JSON |
+//! | `help` | the layout of `help`; the generated reference pages |
 //! | [`args`] | named and positional arguments, type checks, accessors with Core's error texts |
 //! | [`backend`] | the traits a node implements, and the context of a call |
 //! | [`caller`] | the user of the current call, for a backend's records |
@@ -45,6 +46,7 @@ pub mod args;
 pub mod backend;
 pub mod caller;
 pub mod cli;
+mod declaration;
 pub mod error;
 mod help;
 pub mod json;

@@ -1,4 +1,4 @@
-//! The node's rows of the method table, and those of its methods that are answered here.
+//! The declarations of the node's methods, and those of its methods that are answered here.
 //!
 //! | module | methods |
 //! | --- | --- |
@@ -11,38 +11,61 @@ mod blockchain;
 pub(crate) mod control;
 mod hidden;
 mod net;
-pub(crate) mod regtest;
+mod regtest;
 mod transactions;
 
-use crate::table::{Arg, Kind, Method};
+use std::collections::HashMap;
+use std::sync::LazyLock;
+
+use crate::declaration::prelude::{Kind, Param, opt};
+use crate::declaration::{Declaration, Group, count, rows};
+use crate::table::Method;
+use crate::wallet;
+
+pub(crate) const GROUPS: &[Group] = &[
+    ("Blockchain", blockchain::METHODS),
+    ("Transactions", transactions::METHODS),
+    ("Hidden", hidden::METHODS),
+    ("Network", net::METHODS),
+    ("Control", control::METHODS),
+    ("Regtest", regtest::METHODS),
+];
 
 /// Every method that is not the wallet's.
-pub static METHODS: &[&[Method]] =
-    &[blockchain::METHODS, transactions::METHODS, hidden::METHODS, net::METHODS, control::METHODS, regtest::METHODS];
+pub static METHODS: &[&[Method]] = &[&rows::<{ count(GROUPS) }>(GROUPS)];
 
 /// All rows: the node's, and the wallet's where there are wallets.
 pub fn all(wallets: bool) -> impl Iterator<Item = &'static Method> {
-    let wallet: &'static [&'static [Method]] = if wallets { crate::wallet::METHODS } else { &[] };
-    METHODS.iter().chain(wallet).copied().flatten()
+    declarations(wallets).map(|declared| &declared.method)
+}
+
+pub(crate) fn declarations(wallets: bool) -> impl Iterator<Item = &'static Declaration> {
+    GROUPS.iter().chain(if wallets { wallet::table::GROUPS } else { &[] }).flat_map(|(_, group)| *group)
+}
+
+pub(crate) fn declaration(name: &str) -> Option<&'static Declaration> {
+    static BY_NAME: LazyLock<HashMap<&str, &Declaration>> =
+        LazyLock::new(|| declarations(true).map(|declared| (declared.method.name, declared)).collect());
+    BY_NAME.get(name).copied()
 }
 
 // Arguments of the kernel's rows: only what the command line needs is known of them here; Core checks the rest.
 
-const fn text(names: &'static str) -> Arg {
-    Arg::opt(names, Kind::Str)
+const fn text(names: &'static str) -> Param {
+    opt(names, Kind::Str, "")
 }
 
 /// Text that may hold `=`.
-const fn line(names: &'static str) -> Arg {
-    Arg::opt(names, Kind::Str).text()
+const fn line(names: &'static str) -> Param {
+    text(names).text()
 }
 
-const fn json(names: &'static str) -> Arg {
-    Arg::opt(names, Kind::Any)
+const fn json(names: &'static str) -> Param {
+    opt(names, Kind::Any, "")
 }
 
-const fn either(names: &'static str) -> Arg {
-    Arg::opt(names, Kind::Any).either()
+const fn either(names: &'static str) -> Param {
+    json(names).either()
 }
 
 #[cfg(test)]

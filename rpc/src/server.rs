@@ -38,7 +38,7 @@ use tokio::task::JoinSet;
 use tracing::{debug, error, info, warn};
 
 use crate::backend::{Ctx, Services};
-use crate::error::{Explained, explain};
+use crate::error::Explained;
 use crate::json::Value;
 use crate::subnet::Subnet;
 
@@ -150,15 +150,11 @@ struct Shared {
 impl Shared {
     /// Calls a method that the user of `ctx` may call.
     async fn call(&self, method: &str, params: &Value, ctx: Ctx) -> Result<String, Explained> {
-        explain(async {
-            if self.access.roles().limits(&ctx.user) {
-                roles::subjects::check(&self.dispatcher, method, params, &ctx).await?;
-            }
-            let is_limited =
-                self.access.roles().limits(&ctx.user) || !self.access.may_call(&ctx.user, "approvesigning");
-            crate::caller::limited(is_limited, self.dispatcher.call(method, params, ctx)).await
-        })
-        .await
+        if self.access.roles().limits(&ctx.user) {
+            roles::subjects::check(&self.dispatcher, method, params, &ctx).await?;
+        }
+        let is_limited = self.access.roles().limits(&ctx.user) || !self.access.may_call(&ctx.user, "approvesigning");
+        crate::caller::limited(is_limited, self.dispatcher.call(method, params, ctx)).await
     }
 }
 

@@ -1,7 +1,7 @@
 //! The shape of the one method table: what a method is called, what it takes, who answers it.
 //!
 //! The table drives dispatch, named arguments, type checks, `help`, `help dump_all_command_conversions` and
-//! keyless-cli. The rows are constants: [`crate::methods`] lists those of the node, [`crate::wallet`] the wallet's.
+//! keyless-cli. The rows are derived from the declarations in [`crate::methods`] and [`crate::wallet`].
 
 use futures::future::BoxFuture;
 
@@ -89,7 +89,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    fn expected(self) -> Option<&'static str> {
+    pub(crate) fn expected(self) -> Option<&'static str> {
         match self {
             Kind::Str | Kind::Hex => Some("string"),
             Kind::Num => Some("number"),

@@ -8,6 +8,7 @@ mod errors;
 mod guarded;
 mod handle;
 mod obstacles;
+mod queries;
 mod requests;
 mod scripts;
 mod shared;

@@ -238,5 +238,5 @@ pub struct Skipped {
     /// Why.
     pub reason: String,
     /// How many records.
-    pub count: usize,
+    pub count: u64,
 }

@@ -2,10 +2,10 @@
 //!
 //! Source: Core's `transformNamedArguments` and `RPCMethod::HandleRequest`.
 
-use super::Args;
+use super::{Args, check_options};
 use crate::error::RpcError;
 use crate::json::{NULL, Value};
-use crate::table::{Format, Method};
+use crate::table::{Format, Kind, Method};
 
 impl Args {
     /// From `params` as they came: an array, an object of named arguments, or null.
@@ -23,6 +23,13 @@ impl Args {
         }
         accept_text_for_ours(method, &mut values);
         check_types(method, &values)?;
+        let options = method.args.iter().zip(&values).filter(|(arg, _)| method.new && arg.kind == Kind::NamedObj);
+        for (arg, options) in options {
+            check_options(
+                options,
+                &Vec::from_iter(arg.inner.iter().map(|member| (member.name(), member.kind.expected()))),
+            )?;
+        }
         Ok(Args { values })
     }
 }

@@ -8,38 +8,13 @@ use super::node::{Node, POLL, is_set, items, say_warnings, text};
 use super::terminal::{StatusLine, has_status_line, say};
 use super::{CliError, Outcome};
 use crate::json::Value;
+use crate::methods;
 
-/// The methods that can wait for other members, or for a scan of the chain.
-const SLOW_METHODS: &[&str] = &[
-    "addhdkey",
-    "bumpfee",
-    "createwallet",
-    "deleteshare",
-    "importdescriptors",
-    "loadwallet",
-    "migratewallet",
-    "movecoins",
-    "refreshshares",
-    "renewcoins",
-    "repairshare",
-    "rescanblockchain",
-    "resharequorum",
-    "restorewallet",
-    "send",
-    "sendall",
-    "sendmany",
-    "sendtoaddress",
-    "signmessage",
-    "signrawtransactionwithwallet",
-    "waitforblock",
-    "waitforblockheight",
-    "walletprocesspsbt",
-];
 const BAR_WIDTH: u32 = 20;
 
 /// Runs `call`, which calls `method`. On a terminal, a status line meanwhile shows what the node is waiting for.
 pub fn beside<T>(node: &Node<'_>, method: &str, call: impl FnOnce() -> T) -> T {
-    if !SLOW_METHODS.contains(&method) || !has_status_line() {
+    if !methods::declaration(method).is_some_and(|declared| declared.effect.waits()) || !has_status_line() {
         return call();
     }
     let (running, ended) = channel::<()>();

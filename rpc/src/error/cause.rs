@@ -1,5 +1,6 @@
 //! The typed cause of an RPC error, and its form in `error.data`.
 
+use super::RpcError;
 use super::reason::Reason;
 use crate::json::Value;
 
@@ -60,5 +61,31 @@ impl From<Reason> for Cause {
 impl From<CoreCause> for Cause {
     fn from(cause: CoreCause) -> Self {
         Self::Core(cause)
+    }
+}
+
+/// An error with its cause.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Explained {
+    /// The code and the message.
+    pub error: RpcError,
+    /// `None` for most errors that Bitcoin Core also gives.
+    pub cause: Option<Cause>,
+}
+
+impl Explained {
+    /// An error with this cause.
+    pub fn new(error: RpcError, cause: impl Into<Cause>) -> Self {
+        Self { error, cause: Some(cause.into()) }
+    }
+
+    /// The `error` of a reply.
+    pub fn to_value(&self) -> Value {
+        self.error.to_value().with_opt("data", self.cause.as_ref().and_then(Cause::data))
+    }
+
+    pub(crate) fn reason(&self) -> Option<Reason> {
+        self.cause.as_ref()?.reason()
     }
 }

@@ -1,16 +1,14 @@
-//! Carries causes beside the errors of one call.
+//! Carries causes across the released backend traits.
 //!
-//! [`RpcError`] has two public fields and is in every backend's signatures, so it cannot hold a cause. Each call has a table
-//! instead, whose keys are whole errors. An error that a method handles, replaces or rewrites therefore passes its cause to
-//! no other, and calls share nothing.
+//! Handlers, queries and the server pass an [`Explained`], which contains its cause. The released traits return
+//! [`RpcError`], whose two public fields cannot hold one. For them each call has a table, whose keys are whole errors. An
+//! error that a method handles or replaces therefore passes its cause to no other, and calls share nothing.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use super::RpcError;
-use super::cause::Cause;
-use super::reason::Reason;
-use crate::json::Value;
+use super::cause::{Cause, Explained};
 
 type Table = BTreeMap<(i32, String), Cause>;
 
@@ -42,26 +40,16 @@ impl Causes {
     }
 }
 
-/// An error that has left its call, with its cause.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Explained {
-    /// The code and the message.
-    pub error: RpcError,
-    /// `None` for most errors that Bitcoin Core also gives.
-    pub cause: Option<Cause>,
-}
-
-impl Explained {
-    /// The `error` of a reply.
-    pub fn to_value(&self) -> Value {
-        self.error.to_value().with_opt("data", self.cause.as_ref().and_then(Cause::data))
-    }
-}
-
 impl From<RpcError> for Explained {
     fn from(error: RpcError) -> Self {
         Self { cause: error.cause(), error }
+    }
+}
+
+impl Explained {
+    /// The error for a released signature, with its cause in the table.
+    pub(crate) fn into_error(self) -> RpcError {
+        self.error.with_cause(self.cause)
     }
 }
 
@@ -89,10 +77,6 @@ impl RpcError {
         Causes::current().of(self)
     }
 
-    pub(crate) fn reason(&self) -> Option<Reason> {
-        self.cause()?.reason()
-    }
-
     /// The same code and cause with another message.
     pub(crate) fn reworded(&self, message: String) -> Self {
         Self::new(self.code, message).with_cause(self.cause())
@@ -103,7 +87,7 @@ impl RpcError {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-    use crate::error::cause::CoreCause;
+    use crate::error::{CoreCause, Reason};
 
     const PLAIN: &str = r#"{"code":-4,"message":"x"}"#;
     const BUSY: &str = r#"{"code":-4,"message":"x","data":{"reason":"busy"}}"#;

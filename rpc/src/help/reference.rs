@@ -5,9 +5,9 @@
 
 use std::path::{Path, PathBuf};
 
-use super::tests::method;
-use super::{pages, render};
+use super::render;
 use crate::cli::help::OWN_OPTIONS;
+use crate::{methods, wallet};
 
 const UPDATE_VARIABLE: &str = "KEYLESS_UPDATE_REFERENCE";
 const REGENERATE: &str = "KEYLESS_UPDATE_REFERENCE=1 cargo test --workspace --lib help::reference";
@@ -52,25 +52,25 @@ as strings, and the node parses them as JSON. In the examples, replace the words
 fn rpc_page() -> String {
     let (mut index, mut added_methods) = (String::new(), String::new());
     let (mut added_arguments, mut core_index) = (String::new(), String::new());
-    for (group, pages) in pages::GROUPS {
-        for page in *pages {
-            let method = method(page.method);
+    for (group, pages) in wallet::table::GROUPS.iter().chain(methods::GROUPS) {
+        for page in pages.iter().filter(|declared| declared.results.is_some()) {
+            let (method, role) = (page.method, page.role.name());
             let (name, usage, summary) = (method.name, method.usage(), cell(method.summary));
             if method.new {
-                let (description, sections) = (render::description(method, page), render::sections(method, page));
-                index.push_str(&format!("| {group} | [`{name}`](#{name}) | {summary} |\n"));
+                let (description, sections) = (render::description(page), render::sections(page));
+                index.push_str(&format!("| {group} | [`{name}`](#{name}) | {role} | {summary} |\n"));
                 added_methods
                     .push_str(&format!("\n### {name}\n\n`{usage}`\n\n{description}\n```text\n{sections}```\n"));
                 continue;
             }
-            core_index.push_str(&format!("| {group} | `{name}` | {summary} |\n"));
+            core_index.push_str(&format!("| {group} | `{name}` | {role} | {summary} |\n"));
             if method.args.iter().any(|arg| arg.new) {
-                let arguments = render::arguments(method, page, |arg| arg.new);
+                let arguments = render::arguments(page, |arg| arg.new);
                 added_arguments.push_str(&format!("\n### {name}\n\n```text\n{arguments}```\n"));
             }
         }
     }
-    let header = "| Group | Method | Summary |\n| --- | --- | --- |\n";
+    let header = "| Group | Method | Role | Summary |\n| --- | --- | --- | --- |\n";
     format!(
         "{RPC_INTRODUCTION}\n## Methods that Keyless adds\n\n{header}{index}{added_methods}\n\
          ## Added arguments\n\n\
@@ -122,7 +122,7 @@ fn options_page() -> String {
 
 #[test]
 fn the_rpc_reference_is_current() {
-    check_page("rpc.md", &rpc_page(), "the method table and the help pages in `rpc/src/help/pages`");
+    check_page("rpc.md", &rpc_page(), "the methods' declarations in `rpc/src/wallet` and their results in `rpc/api`");
 }
 
 #[test]

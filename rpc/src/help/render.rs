@@ -1,6 +1,8 @@
 //! Lays out a help page in Bitcoin Core's sections: a JSON skeleton on the left, types and descriptions on the right.
 
-use super::{Field, Page, Shape, flatten};
+use keyless_api::shape::{Field, Shape, flatten};
+
+use crate::declaration::{Declaration, Param, Role};
 use crate::json::Value;
 use crate::table::{Arg, Format, Kind, Method};
 
@@ -11,54 +13,67 @@ const GUTTER: usize = 4;
 /// Indentation of the skeleton under an argument's name.
 const CONTENTS_INDENT: usize = 5;
 
-pub(super) fn help(method: &Method, page: &Page) -> String {
-    format!("{}\n\n{}\n{}", method.usage(), description(method, page), sections(method, page))
+pub(super) fn help(declared: &Declaration) -> String {
+    format!("{}\n\n{}\n{}", declared.method.usage(), description(declared), sections(declared))
+}
+
+/// The lines that end the answer of `help <method>`.
+pub(crate) fn ending(Declaration { role, effect, .. }: &Declaration) -> String {
+    let others = match role {
+        Role::Viewer => ", or any other",
+        Role::Payer | Role::Approver => ", or administrator",
+        Role::Administrator => "",
+    };
+    let automine =
+        if effect.broadcasts() { "With -automine, the call returns after its transaction is mined.\n" } else { "" };
+    format!("Role (-rpcrole): {}{others}\n{automine}", role.name())
 }
 
 /// The summary and the details, as wrapped paragraphs.
-pub(super) fn description(method: &Method, page: &Page) -> String {
-    let paragraphs = std::iter::once(&method.summary).chain(page.details);
-    paragraphs.map(|text| wrap(text, WIDTH).join("\n") + "\n").collect::<Vec<_>>().join("\n")
+pub(super) fn description(declared: &Declaration) -> String {
+    declared.about.iter().map(|text| wrap(text, WIDTH).join("\n") + "\n").collect::<Vec<_>>().join("\n")
 }
 
 /// Arguments, named arguments, results and examples.
-pub(super) fn sections(method: &Method, page: &Page) -> String {
+pub(super) fn sections(declared: &Declaration) -> String {
     let mut sections = Vec::new();
-    if !method.args.is_empty() {
-        sections.push(format!("Arguments:\n{}", arguments(method, page, |_| true)));
+    if !declared.params.is_empty() {
+        sections.push(format!("Arguments:\n{}", arguments(declared, |_| true)));
     }
     let mut named = Table::new(Side::Argument);
-    for member in method.args.iter().flat_map(|arg| arg.inner) {
-        named.argument(member.name().to_owned(), member, page);
+    for member in declared.params.iter().flat_map(|param| param.members) {
+        named.argument(member.arg.name(), member);
     }
     if !named.rows.is_empty() {
         sections.push(format!("Named Arguments:\n{}", named.text()));
     }
-    if page.results.is_empty() {
+    let results = declared.results.unwrap_or_default();
+    if results.is_empty() {
         sections.push("Result:\nNone. The call always fails with an error.\n".to_owned());
     }
-    for result in page.results {
+    for result in results {
+        let text = if result.text.is_empty() { declared.result_note } else { result.text };
         let mut table = Table::new(Side::Result);
-        table.value(0, "", result, "");
+        table.value(0, "", &Field { text, ..*result }, "");
         let condition = if result.name.is_empty() { String::new() } else { format!(" ({})", result.name) };
         sections.push(format!("Result{condition}:\n{}", table.text()));
     }
-    sections.push(format!("Examples:\n{}", examples(method, page)));
+    sections.push(format!("Examples:\n{}", examples(declared)));
     sections.join("\n")
 }
 
 /// The numbered rows of the positional arguments that `include` selects.
-pub(super) fn arguments(method: &Method, page: &Page, include: fn(&Arg) -> bool) -> String {
+pub(super) fn arguments(declared: &Declaration, include: fn(&Arg) -> bool) -> String {
     let mut table = Table::new(Side::Argument);
-    for (position, arg) in (1..).zip(method.args).filter(|(_, arg)| include(arg)) {
-        table.argument(format!("{position}. {}", arg.name()), arg, page);
+    for (position, param) in (1..).zip(declared.params).filter(|(_, param)| include(&param.arg)) {
+        table.argument(&format!("{position}. {}", param.arg.name()), param);
     }
     table.text()
 }
 
 /// A command line for each example, and a curl line for the last one.
-fn examples(method: &Method, page: &Page) -> String {
-    let requests: Vec<Value> = page.examples.iter().filter_map(|params| Value::parse(params).ok()).collect();
+fn examples(Declaration { method, examples, .. }: &Declaration) -> String {
+    let requests: Vec<Value> = examples.iter().filter_map(|params| Value::parse(params).ok()).collect();
     let mut text = String::new();
     for params in &requests {
         let words: Vec<String> = cli_words(method, params).iter().map(|word| shell_quote(word)).collect();
@@ -140,15 +155,13 @@ impl Table {
         self.rows.push((format!("{:indent$}{left}", ""), right));
     }
 
-    fn argument(&mut self, label: String, arg: &Arg, page: &Page) {
-        let param = page.param(arg.name());
-        let mut notes = vec![self.type_name(Shape::Plain(arg.kind)).to_owned()];
+    fn argument(&mut self, label: &str, Param { arg, about, default, contents, .. }: &Param) {
+        let mut notes = vec![self.type_name(shape_of(arg.kind)).to_owned()];
         notes.push(if arg.optional { "optional" } else { "required" }.to_owned());
-        notes.extend(param.filter(|param| !param.default.is_empty()).map(|param| format!("default={}", param.default)));
+        notes.extend((!default.is_empty()).then(|| format!("default={default}")));
         let origin = if arg.new { "Keyless only. " } else { "" };
-        let text = param.map_or("", |param| param.text);
-        self.row(0, &label, format!("({}) {origin}{text}", notes.join(", ")));
-        if let Some(shape) = param.and_then(|param| param.contents) {
+        self.row(0, label, format!("({}) {origin}{about}", notes.join(", ")));
+        if let Some(shape) = *contents {
             self.skeleton(CONTENTS_INDENT, "", shape, String::new(), "");
         }
     }
@@ -171,11 +184,10 @@ impl Table {
 
     fn skeleton(&mut self, indent: usize, key: &str, shape: Shape, right: String, comma: &str) {
         let (open, close, children) = match shape {
-            Shape::Null => return self.row(indent, &format!("{key}null{comma}"), right),
-            Shape::Plain(kind) => return self.row(indent, &format!("{key}{}{comma}", placeholder(kind)), right),
             Shape::Object(members) | Shape::Inline(members) => ('{', '}', flatten(members)),
             Shape::Map(entry) => ('{', '}', vec![entry]),
             Shape::List(elements) | Shape::Tuple(elements) => ('[', ']', elements.iter().collect()),
+            _ => return self.row(indent, &format!("{key}{}{comma}", placeholder(shape)), right),
         };
         let repeats = matches!(shape, Shape::Map(_) | Shape::List(_));
         self.row(indent, &format!("{key}{open}"), right);
@@ -192,16 +204,14 @@ impl Table {
     fn type_name(&self, shape: Shape) -> &'static str {
         match shape {
             Shape::Null => "json null",
-            Shape::Plain(Kind::Str | Kind::Hex) => "string",
-            Shape::Plain(Kind::Amount) if self.side == Side::Argument => "numeric or string",
-            Shape::Plain(Kind::Num | Kind::Amount) => "numeric",
-            Shape::Plain(Kind::Bool) => "boolean",
-            Shape::Plain(Kind::Range) => "numeric or array",
-            Shape::Plain(Kind::Any) => "any",
-            Shape::Plain(Kind::Arr) | Shape::List(_) | Shape::Tuple(_) => "json array",
-            Shape::Plain(Kind::Obj | Kind::NamedObj) | Shape::Object(_) | Shape::Map(_) | Shape::Inline(_) => {
-                "json object"
-            }
+            Shape::Text | Shape::Hex | Shape::Prose => "string",
+            Shape::Amount if self.side == Side::Argument => "numeric or string",
+            Shape::Number | Shape::Amount => "numeric",
+            Shape::Bool => "boolean",
+            Shape::Range => "numeric or array",
+            Shape::Any => "any",
+            Shape::AnyArray | Shape::List(_) | Shape::Tuple(_) => "json array",
+            Shape::AnyObject | Shape::Object(_) | Shape::Map(_) | Shape::Inline(_) => "json object",
         }
     }
 
@@ -217,15 +227,30 @@ impl Table {
     }
 }
 
-fn placeholder(kind: Kind) -> &'static str {
+pub(super) const fn shape_of(kind: Kind) -> Shape {
     match kind {
-        Kind::Str => "\"str\"",
-        Kind::Hex => "\"hex\"",
-        Kind::Num | Kind::Amount => "n",
-        Kind::Bool => "true|false",
-        Kind::Range => "n or [n,n]",
-        Kind::Arr => "[...]",
-        Kind::Obj | Kind::NamedObj => "{...}",
-        Kind::Any => "...",
+        Kind::Str => Shape::Text,
+        Kind::Hex => Shape::Hex,
+        Kind::Num => Shape::Number,
+        Kind::Amount => Shape::Amount,
+        Kind::Bool => Shape::Bool,
+        Kind::Range => Shape::Range,
+        Kind::Arr => Shape::AnyArray,
+        Kind::Obj | Kind::NamedObj => Shape::AnyObject,
+        Kind::Any => Shape::Any,
+    }
+}
+
+fn placeholder(shape: Shape) -> &'static str {
+    match shape {
+        Shape::Null => "null",
+        Shape::Text | Shape::Prose => "\"str\"",
+        Shape::Hex => "\"hex\"",
+        Shape::Number | Shape::Amount => "n",
+        Shape::Bool => "true|false",
+        Shape::Range => "n or [n,n]",
+        Shape::AnyArray => "[...]",
+        Shape::AnyObject => "{...}",
+        _ => "...",
     }
 }

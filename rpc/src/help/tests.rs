@@ -1,24 +1,18 @@
 //! The help pages against the method table, against their own examples, and against real results.
 #![allow(clippy::unwrap_used, clippy::panic)]
 
-use super::render::{Side, WIDTH};
-use super::*;
+use keyless_api::shape::{Field, Shape, flatten};
+
+use super::render::{Side, WIDTH, shape_of};
 use crate::args::Args;
 use crate::cli::convert;
+use crate::declaration::{Declaration, Param};
 use crate::json::Value;
-use crate::table::Arg;
+use crate::methods::{declaration, declarations};
+use crate::table::Kind;
 
-fn methods() -> impl Iterator<Item = &'static Method> {
-    crate::wallet::METHODS.iter().copied().flatten().chain(crate::methods::regtest::METHODS)
-}
-
-pub(super) fn method(name: &str) -> &'static Method {
-    methods().find(|method| method.name == name).unwrap_or_else(|| panic!("{name} is not in the method table"))
-}
-
-/// The arguments of a method and the members of its options object.
-fn all_args(method: &Method) -> impl Iterator<Item = &'static Arg> {
-    method.args.iter().chain(method.args.iter().flat_map(|arg| arg.inner))
+fn documented() -> impl Iterator<Item = &'static Declaration> {
+    declarations(true).filter(|declared| declared.results.is_some())
 }
 
 /// Checks that a value has the documented type, no undocumented member, and every member that is not optional.
@@ -32,11 +26,11 @@ fn check(value: &Value, shape: Shape, side: Side) -> Result<(), String> {
     match (shape, value) {
         (_, Value::Raw(text)) => check(&Value::parse(text).unwrap(), shape, side),
         (Shape::Null, Value::Null)
-        | (Shape::Plain(Kind::Str | Kind::Hex), Value::Str(_))
-        | (Shape::Plain(Kind::Num | Kind::Amount | Kind::Range), Value::Num(_))
-        | (Shape::Plain(Kind::Bool), Value::Bool(_))
-        | (Shape::Plain(Kind::Arr | Kind::Range), Value::Arr(_))
-        | (Shape::Plain(Kind::Obj | Kind::NamedObj), Value::Obj(_)) => Ok(()),
+        | (Shape::Text | Shape::Hex | Shape::Prose, Value::Str(_))
+        | (Shape::Number | Shape::Amount | Shape::Range, Value::Num(_))
+        | (Shape::Bool, Value::Bool(_))
+        | (Shape::AnyArray | Shape::Range, Value::Arr(_))
+        | (Shape::AnyObject, Value::Obj(_)) => Ok(()),
         (Shape::Object(fields), Value::Obj(members)) => {
             let fields = flatten(fields);
             for (name, member) in members {
@@ -70,7 +64,7 @@ fn any_ok(outcomes: impl Iterator<Item = Result<(), String>>) -> Result<(), Stri
 }
 
 fn check_result(name: &str, result: &Value) -> Result<(), String> {
-    any_ok(page_of(name).unwrap().results.iter().map(|form| check(result, form.shape, Side::Result)))
+    any_ok(declaration(name).unwrap().results.unwrap().iter().map(|form| check(result, form.shape, Side::Result)))
 }
 
 /// Fails unless the method's help describes this result. Every call in the wallet's unit tests passes through here.
@@ -81,35 +75,17 @@ pub(crate) fn assert_documented(name: &str, result: &Value) {
 }
 
 #[test]
-fn every_wallet_method_has_one_page_and_every_page_a_method() {
-    let mut documented: Vec<&str> =
-        pages::GROUPS.iter().flat_map(|(_, pages)| *pages).map(|page| page.method).collect();
-    let mut listed: Vec<&str> = methods().map(|method| method.name).collect();
-    documented.sort_unstable();
-    listed.sort_unstable();
-    assert_eq!(documented, listed);
-}
-
-#[test]
-fn every_argument_has_one_description_and_every_description_an_argument() {
-    for method in methods() {
-        let page = page_of(method.name).unwrap();
-        let mut described: Vec<&str> = page.params.iter().chain(page.shared_options).map(|param| param.name).collect();
-        let mut listed: Vec<&str> = all_args(method).map(Arg::name).collect();
-        described.sort_unstable();
-        listed.sort_unstable();
-        // `send` and `sendall` take the fee settings both as arguments and as options.
-        listed.dedup();
-        assert_eq!(described, listed, "{}", method.name);
-        for arg in all_args(method) {
-            let (param, place) = (page.param(arg.name()).unwrap(), format!("{} {}", method.name, arg.name()));
-            assert!(param.text.ends_with('.'), "{place}: the description is not a sentence");
+fn every_argument_is_described() {
+    for Declaration { method, params, .. } in documented() {
+        for param in params.iter().chain(params.iter().flat_map(|param| param.members)) {
+            let (arg, place) = (param.arg, format!("{} {}", method.name, param.arg.name()));
+            assert!(param.about.ends_with('.'), "{place}: the description is not a sentence");
             assert!(arg.optional || param.default.is_empty(), "{place}: a required argument has a default");
             let fits = match param.contents {
                 Some(Shape::List(_)) => arg.kind == Kind::Arr,
                 Some(Shape::Object(_) | Shape::Map(_)) => arg.kind == Kind::Obj,
                 Some(_) => false,
-                None => !matches!(arg.kind, Kind::Arr | Kind::Obj) || param.text == pages::IGNORED,
+                None => !matches!(arg.kind, Kind::Arr | Kind::Obj) || param.about.starts_with("Ignored."),
             };
             assert!(fits, "{place}: the described contents do not fit its type");
         }
@@ -118,7 +94,7 @@ fn every_argument_has_one_description_and_every_description_an_argument() {
 
 #[test]
 fn every_help_has_the_usage_line_and_cores_sections() {
-    for method in methods() {
+    for Declaration { method, .. } in documented() {
         let help = method.help();
         assert!(help.starts_with(&format!("{}\n\n", method.usage())), "{help}");
         assert_eq!(help.contains("\n\nArguments:\n1. "), !method.args.is_empty(), "{help}");
@@ -132,7 +108,7 @@ fn every_help_has_the_usage_line_and_cores_sections() {
 
 #[test]
 fn a_help_is_laid_out_in_two_columns() {
-    let help = method("lockunspent").help();
+    let help = declaration("lockunspent").unwrap().method.help();
     let expected = r#"
 2. transactions             (json array, optional) The coins. If omitted, unlock=true unlocks every coin and
                             unlock=false does nothing.
@@ -145,23 +121,22 @@ fn a_help_is_laid_out_in_two_columns() {
 
 #[test]
 fn examples_are_accepted_by_the_method_table() {
-    for method in methods() {
-        let page = page_of(method.name).unwrap();
+    for page @ Declaration { method, .. } in documented() {
         for example in page.examples {
             let place = format!("{} {example}", method.name);
             let params = Value::parse(example).unwrap_or_else(|error| panic!("{place}: {error}"));
             let args = Args::bind(method, params, String::new).unwrap_or_else(|error| panic!("{place}: {error:?}"));
-            let mut given: Vec<(&Arg, &Value)> = Vec::new();
-            for (position, arg) in method.args.iter().enumerate() {
+            let mut given: Vec<(&Param, &Value)> = Vec::new();
+            for (position, param) in page.params.iter().enumerate() {
                 let value = args.get(position);
-                given.push((arg, value));
-                for (name, member) in value.as_obj().filter(|_| arg.kind == Kind::NamedObj).unwrap_or_default() {
-                    let option = arg.inner.iter().find(|option| option.name() == name);
+                given.push((param, value));
+                for (name, member) in value.as_obj().filter(|_| param.arg.kind == Kind::NamedObj).unwrap_or_default() {
+                    let option = param.members.iter().find(|option| option.arg.name() == name);
                     given.push((option.unwrap_or_else(|| panic!("{place}: unknown option {name}")), member));
                 }
             }
-            for (arg, value) in given.into_iter().filter(|(_, value)| !value.is_null()) {
-                let shape = page.param(arg.name()).unwrap().contents.unwrap_or(Shape::Plain(arg.kind));
+            for (param, value) in given.into_iter().filter(|(_, value)| !value.is_null()) {
+                let shape = param.contents.unwrap_or(shape_of(param.arg.kind));
                 assert_eq!(check(value, shape, Side::Argument), Ok(()), "{place}");
             }
         }
@@ -180,8 +155,8 @@ fn shell_words(line: &str) -> Vec<String> {
 
 #[test]
 fn the_printed_commands_send_the_parameters_of_the_examples() {
-    for method in methods() {
-        let (help, examples) = (method.help(), page_of(method.name).unwrap().examples);
+    for &Declaration { method, examples, .. } in documented() {
+        let help = method.help();
         let commands: Vec<Vec<String>> =
             help.lines().filter_map(|line| line.strip_prefix("> ")).map(shell_words).collect();
         let (curl, cli) = commands.split_last().unwrap();
@@ -216,7 +191,7 @@ fn the_results_in_the_wallet_transcript_are_documented() {
         let Some((command, output)) = entry.split_once('\n') else { continue };
         let name = command.split(' ').find(|word| !word.starts_with('-')).unwrap_or_default();
         // The client prints errors and bare strings as something other than JSON.
-        if let (Some(_), Ok(result)) = (page_of(name), Value::parse(output)) {
+        if let (Some(_), Ok(result)) = (declaration(name).and_then(|declared| declared.results), Value::parse(output)) {
             assert_documented(name, &result);
             checked += 1;
         }

@@ -1,83 +1,77 @@
 //! Blocks, chain, coins, mempool: rows that Core's handlers answer.
 
 use super::{either, json, line, text};
-use crate::table::{Category, Method};
+use crate::declaration::prelude::*;
+use crate::table::Category::*;
 
-pub static METHODS: &[Method] = &[
-    Method::kernel(
-        "dumptxoutset",
-        Category::Blockchain,
-        &[line("path"), line("type"), json("options").inner(&[either("rollback"), json("in_memory")])],
-    ),
-    Method::kernel("getbestblockhash", Category::Blockchain, &[]).brief(),
-    Method::kernel("getblock", Category::Blockchain, &[text("blockhash"), json("verbosity|verbose")]).brief(),
-    Method::kernel("getblockchaininfo", Category::Blockchain, &[]).brief(),
-    Method::kernel("getblockcount", Category::Blockchain, &[]).brief(),
-    Method::kernel("getblockfilter", Category::Blockchain, &[text("blockhash"), text("filtertype")]),
-    Method::kernel("getblockfrompeer", Category::Blockchain, &[text("blockhash"), json("peer_id")]),
-    Method::kernel("getblockhash", Category::Blockchain, &[json("height")]).brief(),
-    Method::kernel("getblockheader", Category::Blockchain, &[text("blockhash"), json("verbose")]).brief(),
-    Method::kernel("getblockstats", Category::Blockchain, &[either("hash_or_height"), json("stats")]),
-    Method::kernel("getchainstates", Category::Blockchain, &[]),
-    Method::kernel("getchaintips", Category::Blockchain, &[]),
-    Method::kernel("getchaintxstats", Category::Blockchain, &[json("nblocks"), text("blockhash")]),
-    Method::kernel("getdeploymentinfo", Category::Blockchain, &[text("blockhash")]),
-    Method::kernel(
-        "getdescriptoractivity",
-        Category::Blockchain,
-        &[json("blockhashes"), json("scanobjects"), json("include_mempool")],
-    ),
-    Method::kernel("getdifficulty", Category::Blockchain, &[]).brief(),
-    Method::kernel("getmempoolancestors", Category::Blockchain, &[text("txid"), json("verbose")]),
-    Method::kernel("getmempoolcluster", Category::Blockchain, &[text("txid")]),
-    Method::kernel("getmempooldescendants", Category::Blockchain, &[text("txid"), json("verbose")]),
-    Method::kernel("getmempoolentry", Category::Blockchain, &[text("txid")]).brief(),
-    Method::kernel("getmempoolinfo", Category::Blockchain, &[]).brief(),
-    Method::kernel("getrawmempool", Category::Blockchain, &[json("verbose"), json("mempool_sequence")]),
-    Method::kernel("gettxout", Category::Blockchain, &[text("txid"), json("n"), json("include_mempool")]).brief(),
-    Method::kernel("gettxoutproof", Category::Blockchain, &[json("txids"), text("blockhash")]),
-    Method::kernel(
-        "gettxoutsetinfo",
-        Category::Blockchain,
-        &[text("hash_type"), either("hash_or_height"), json("use_index")],
-    ),
-    Method::kernel(
-        "gettxspendingprevout",
-        Category::Blockchain,
-        &[json("outputs"), json("options").inner(&[json("mempool_only"), json("return_spending_tx")])],
-    ),
-    Method::kernel(
-        "importmempool",
-        Category::Blockchain,
-        &[
-            line("filepath"),
-            json("options").inner(&[
-                json("use_current_time"),
-                json("apply_fee_delta_priority"),
-                json("apply_unbroadcast_set"),
-            ]),
-        ],
-    ),
-    Method::kernel("loadtxoutset", Category::Blockchain, &[line("path")]),
-    Method::kernel("preciousblock", Category::Blockchain, &[text("blockhash")]),
-    Method::kernel("pruneblockchain", Category::Blockchain, &[json("height")]),
-    Method::kernel("savemempool", Category::Blockchain, &[]),
-    Method::kernel(
-        "scanblocks",
-        Category::Blockchain,
-        &[
-            text("action"),
-            json("scanobjects"),
-            json("start_height"),
-            json("stop_height"),
-            text("filtertype"),
-            json("options").inner(&[json("filter_false_positives")]),
-        ],
-    ),
-    Method::kernel("scantxoutset", Category::Blockchain, &[text("action"), json("scanobjects")]),
-    Method::kernel("verifychain", Category::Blockchain, &[json("checklevel"), json("nblocks")]),
-    Method::kernel("verifytxoutproof", Category::Blockchain, &[text("proof")]),
-    Method::kernel("waitforblock", Category::Blockchain, &[text("blockhash"), json("timeout")]),
-    Method::kernel("waitforblockheight", Category::Blockchain, &[json("height"), json("timeout")]),
-    Method::kernel("waitfornewblock", Category::Blockchain, &[json("timeout"), text("current_tip")]),
+pub(super) const METHODS: &[Declaration] = &[
+    kernel("dumptxoutset", Blockchain, Administrator, Quick).params(params![
+        line("path"),
+        line("type"),
+        json("options").inner(params![either("rollback"), json("in_memory")])
+    ]),
+    kernel("getbestblockhash", Blockchain, Viewer, Quick).brief(),
+    kernel("getblock", Blockchain, Viewer, Quick).params(params![text("blockhash"), json("verbosity|verbose")]).brief(),
+    kernel("getblockchaininfo", Blockchain, Viewer, Quick).brief(),
+    kernel("getblockcount", Blockchain, Viewer, Quick).brief(),
+    kernel("getblockfilter", Blockchain, Viewer, Quick).params(params![text("blockhash"), text("filtertype")]),
+    kernel("getblockfrompeer", Blockchain, Administrator, Quick).params(params![text("blockhash"), json("peer_id")]),
+    kernel("getblockhash", Blockchain, Viewer, Quick).params(params![json("height")]).brief(),
+    kernel("getblockheader", Blockchain, Viewer, Quick).params(params![text("blockhash"), json("verbose")]).brief(),
+    kernel("getblockstats", Blockchain, Viewer, Quick).params(params![either("hash_or_height"), json("stats")]),
+    kernel("getchainstates", Blockchain, Viewer, Quick),
+    kernel("getchaintips", Blockchain, Viewer, Quick),
+    kernel("getchaintxstats", Blockchain, Viewer, Quick).params(params![json("nblocks"), text("blockhash")]),
+    kernel("getdeploymentinfo", Blockchain, Viewer, Quick).params(params![text("blockhash")]),
+    kernel("getdescriptoractivity", Blockchain, Viewer, Quick).params(params![
+        json("blockhashes"),
+        json("scanobjects"),
+        json("include_mempool")
+    ]),
+    kernel("getdifficulty", Blockchain, Viewer, Quick).brief(),
+    kernel("getmempoolancestors", Blockchain, Viewer, Quick).params(params![text("txid"), json("verbose")]),
+    kernel("getmempoolcluster", Blockchain, Viewer, Quick).params(params![text("txid")]),
+    kernel("getmempooldescendants", Blockchain, Viewer, Quick).params(params![text("txid"), json("verbose")]),
+    kernel("getmempoolentry", Blockchain, Viewer, Quick).params(params![text("txid")]).brief(),
+    kernel("getmempoolinfo", Blockchain, Viewer, Quick).brief(),
+    kernel("getrawmempool", Blockchain, Viewer, Quick).params(params![json("verbose"), json("mempool_sequence")]),
+    kernel("gettxout", Blockchain, Viewer, Quick)
+        .params(params![text("txid"), json("n"), json("include_mempool")])
+        .brief(),
+    kernel("gettxoutproof", Blockchain, Viewer, Quick).params(params![json("txids"), text("blockhash")]),
+    kernel("gettxoutsetinfo", Blockchain, Administrator, Quick).params(params![
+        text("hash_type"),
+        either("hash_or_height"),
+        json("use_index")
+    ]),
+    kernel("gettxspendingprevout", Blockchain, Viewer, Quick).params(params![
+        json("outputs"),
+        json("options").inner(params![json("mempool_only"), json("return_spending_tx")])
+    ]),
+    kernel("importmempool", Blockchain, Administrator, Quick).params(params![
+        line("filepath"),
+        json("options").inner(params![
+            json("use_current_time"),
+            json("apply_fee_delta_priority"),
+            json("apply_unbroadcast_set"),
+        ]),
+    ]),
+    kernel("loadtxoutset", Blockchain, Administrator, Quick).params(params![line("path")]),
+    kernel("preciousblock", Blockchain, Administrator, Quick).params(params![text("blockhash")]),
+    kernel("pruneblockchain", Blockchain, Administrator, Quick).params(params![json("height")]),
+    kernel("savemempool", Blockchain, Administrator, Quick),
+    kernel("scanblocks", Blockchain, Administrator, Quick).params(params![
+        text("action"),
+        json("scanobjects"),
+        json("start_height"),
+        json("stop_height"),
+        text("filtertype"),
+        json("options").inner(params![json("filter_false_positives")]),
+    ]),
+    kernel("scantxoutset", Blockchain, Administrator, Quick).params(params![text("action"), json("scanobjects")]),
+    kernel("verifychain", Blockchain, Administrator, Quick).params(params![json("checklevel"), json("nblocks")]),
+    kernel("verifytxoutproof", Blockchain, Viewer, Quick).params(params![text("proof")]),
+    kernel("waitforblock", Blockchain, Administrator, Waits).params(params![text("blockhash"), json("timeout")]),
+    kernel("waitforblockheight", Blockchain, Administrator, Waits).params(params![json("height"), json("timeout")]),
+    kernel("waitfornewblock", Blockchain, Administrator, Quick).params(params![json("timeout"), text("current_tip")]),
 ];

@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use crate::args::Args;
 use crate::backend::{Ctx, KernelRpc, ZmqNotification};
+use crate::declaration::prelude::*;
 use crate::error::RpcError;
+use crate::help::render;
 use crate::json::Value;
-use crate::local;
 use crate::methods;
-use crate::table::{Arg, Category, Handler, Kind, Method, RpcResult};
+use crate::table::{Handler, Method, RpcResult};
 
 /// The longest that `stop` waits when asked to.
 const MAX_STOP_WAIT_MS: u64 = 60_000;
@@ -34,56 +35,20 @@ Examples:
 > bitcoin-cli getzmqnotifications 
 > curl --user myusername --data-binary '{"jsonrpc": "2.0", "id": "curltest", "method": "getzmqnotifications", "params": []}' -H 'content-type: application/json' http://127.0.0.1:8332/"#;
 
-pub static METHODS: &[Method] = &[
-    Method {
-        name: "help",
-        category: Category::Control,
-        args: &[Arg::opt("command", Kind::Str)],
-        summary: "Lists all commands, or explains one.",
-        new: false,
-        handler: local!(help),
-    },
-    Method {
-        name: "stop",
-        category: Category::Control,
-        args: &[Arg::opt("wait", Kind::Num).hidden()],
-        summary: "Stops the node.",
-        new: false,
-        handler: local!(stop),
-    },
-    Method {
-        name: "uptime",
-        category: Category::Control,
-        args: &[],
-        summary: "Seconds since the node started.",
-        new: false,
-        handler: local!(uptime),
-    },
-    Method {
-        name: "createconsolelink",
-        category: Category::Hidden,
-        args: &[],
-        summary: "Returns a URL that logs the calling user in to the web console (-ui). It works once, within five \
-                  minutes.",
-        new: true,
-        handler: local!(create_console_link),
-    },
-    Method {
-        name: "enumeratesigners",
-        category: Category::Hidden,
-        args: &[],
-        summary: "External signers: none here, the quorum signs.",
-        new: false,
-        handler: local!(enumerate_signers),
-    },
-    Method {
-        name: "getzmqnotifications",
-        category: Category::Zmq,
-        args: &[],
-        summary: ZMQ_HELP,
-        new: false,
-        handler: local!(zmq_notifications),
-    },
+pub(super) const METHODS: &[Declaration] = &[
+    node("help", Category::Control, Viewer, Quick, answer!(help))
+        .about(&["Lists all commands, or explains one."])
+        .params(params![opt("command", Kind::Str, "")]),
+    node("stop", Category::Control, Administrator, Quick, answer!(stop))
+        .about(&["Stops the node."])
+        .params(params![opt("wait", Kind::Num, "").hidden()]),
+    node("uptime", Category::Control, Viewer, Quick, answer!(uptime)).about(&["Seconds since the node started."]),
+    node("createconsolelink", Category::Hidden, Viewer, Quick, answer!(create_console_link)).ours().about(&[
+        "Returns a URL that logs the calling user in to the web console (-ui). It works once, within five minutes.",
+    ]),
+    node("enumeratesigners", Category::Hidden, Administrator, Quick, answer!(enumerate_signers))
+        .about(&["External signers: none here, the quorum signs."]),
+    node("getzmqnotifications", Category::Zmq, Administrator, Quick, answer!(zmq_notifications)).about(&[ZMQ_HELP]),
 ];
 
 /// The help text of a row: Core's where Core has one.
@@ -134,9 +99,11 @@ async fn help(ctx: Ctx, args: Args) -> RpcResult {
         let kernel = ctx.services.kernel.help("").unwrap_or_default();
         return Ok(overview(&kernel, wallets).into());
     }
-    let row = methods::all(wallets).find(|method| method.name == command);
+    let row = methods::declarations(wallets).find(|declared| declared.method.name == command);
     let text = match row {
-        Some(method) => help_of(method, &*ctx.services.kernel),
+        Some(declared @ Declaration { method, .. }) => {
+            format!("{}\n\n{}", help_of(method, &*ctx.services.kernel).trim_end_matches('\n'), render::ending(declared))
+        }
         None => ctx.services.kernel.help(command).unwrap_or_else(|| format!("help: unknown command: {command}")),
     };
     Ok(text.into())

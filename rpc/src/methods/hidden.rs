@@ -1,59 +1,60 @@
 //! Test helpers and node control: rows that Core's handlers answer.
 
 use super::{json, line, text};
-use crate::table::{Category, Method};
+use crate::declaration::prelude::*;
+use crate::table::Category::*;
 
-pub static METHODS: &[Method] = &[
-    Method::kernel(
-        "echo",
-        Category::Hidden,
-        &[
-            text("arg0"),
-            text("arg1"),
-            text("arg2"),
-            text("arg3"),
-            text("arg4"),
-            text("arg5"),
-            text("arg6"),
-            text("arg7"),
-            text("arg8"),
-            text("arg9"),
-        ],
-    ),
-    Method::kernel("echoipc", Category::Hidden, &[line("arg")]),
-    Method::kernel(
-        "echojson",
-        Category::Hidden,
-        &[
-            json("arg0"),
-            json("arg1"),
-            json("arg2"),
-            json("arg3"),
-            json("arg4"),
-            json("arg5"),
-            json("arg6"),
-            json("arg7"),
-            json("arg8"),
-            json("arg9"),
-        ],
-    ),
-    Method::kernel("estimaterawfee", Category::Hidden, &[json("conf_target"), json("threshold")]),
-    Method::kernel("exportasmap", Category::Network, &[text("path")]),
-    Method::kernel("generate", Category::Hidden, &[]),
-    Method::kernel("generateblock", Category::Hidden, &[text("output"), json("transactions"), json("submit")]),
-    Method::kernel("generatetoaddress", Category::Hidden, &[json("nblocks"), text("address"), json("maxtries")]),
-    Method::kernel(
-        "generatetodescriptor",
-        Category::Hidden,
-        &[json("num_blocks"), text("descriptor"), json("maxtries")],
-    ),
-    Method::kernel("getmemoryinfo", Category::Control, &[text("mode")]),
-    Method::kernel("getmempoolfeeratediagram", Category::Hidden, &[]),
-    Method::kernel("getorphantxs", Category::Hidden, &[json("verbosity")]),
-    Method::kernel("getrpcinfo", Category::Control, &[]),
-    Method::kernel("invalidateblock", Category::Hidden, &[text("blockhash")]),
-    Method::kernel("logging", Category::Control, &[json("include"), json("exclude")]),
-    Method::kernel("reconsiderblock", Category::Hidden, &[text("blockhash")]),
-    Method::kernel("setmocktime", Category::Hidden, &[json("timestamp")]),
-    Method::kernel("syncwithvalidationinterfacequeue", Category::Hidden, &[]),
+pub(super) const METHODS: &[Declaration] = &[
+    kernel("echo", Hidden, Administrator, Quick).params(params![
+        text("arg0"),
+        text("arg1"),
+        text("arg2"),
+        text("arg3"),
+        text("arg4"),
+        text("arg5"),
+        text("arg6"),
+        text("arg7"),
+        text("arg8"),
+        text("arg9"),
+    ]),
+    kernel("echoipc", Hidden, Administrator, Quick).params(params![line("arg")]),
+    kernel("echojson", Hidden, Administrator, Quick).params(params![
+        json("arg0"),
+        json("arg1"),
+        json("arg2"),
+        json("arg3"),
+        json("arg4"),
+        json("arg5"),
+        json("arg6"),
+        json("arg7"),
+        json("arg8"),
+        json("arg9"),
+    ]),
+    kernel("estimaterawfee", Hidden, Viewer, Quick).params(params![json("conf_target"), json("threshold")]),
+    kernel("exportasmap", Network, Administrator, Quick).params(params![text("path")]),
+    kernel("generate", Hidden, Administrator, Quick),
+    kernel("generateblock", Hidden, Administrator, Quick).params(params![
+        text("output"),
+        json("transactions"),
+        json("submit")
+    ]),
+    kernel("generatetoaddress", Hidden, Administrator, Quick).params(params![
+        json("nblocks"),
+        text("address"),
+        json("maxtries")
+    ]),
+    kernel("generatetodescriptor", Hidden, Administrator, Quick).params(params![
+        json("num_blocks"),
+        text("descriptor"),
+        json("maxtries")
+    ]),
+    kernel("getmemoryinfo", Control, Administrator, Quick).params(params![text("mode")]),
+    kernel("getmempoolfeeratediagram", Hidden, Viewer, Quick),
+    kernel("getorphantxs", Hidden, Administrator, Quick).params(params![json("verbosity")]),
+    kernel("getrpcinfo", Control, Administrator, Quick),
+    kernel("invalidateblock", Hidden, Administrator, Quick).params(params![text("blockhash")]),
+    kernel("logging", Control, Administrator, Quick).params(params![json("include"), json("exclude")]),
+    kernel("reconsiderblock", Hidden, Administrator, Quick).params(params![text("blockhash")]),
+    kernel("setmocktime", Hidden, Administrator, Quick).params(params![json("timestamp")]),
+    kernel("syncwithvalidationinterfacequeue", Hidden, Administrator, Quick),
 ];

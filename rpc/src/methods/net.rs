@@ -10,61 +10,67 @@ use super::{json, text};
 use crate::args::Args;
 use crate::backend::{AddedNode, Ctx};
 use crate::code;
+use crate::declaration::prelude::*;
 use crate::error::RpcError;
 use crate::json::Value;
-use crate::local;
-use crate::table::{Arg, Category, Handler, Kind, Method, RpcResult};
+use crate::table::Category::*;
+use crate::table::RpcResult;
 
-pub static METHODS: &[Method] = &[
-    row("getconnectioncount", &[], local!(getconnectioncount)),
-    row("ping", &[], local!(ping)),
-    row("getpeerinfo", &[], local!(getpeerinfo)),
-    row(
-        "addnode",
-        &[Arg::req("node", Kind::Str), Arg::req("command", Kind::Str), Arg::opt("v2transport", Kind::Bool)],
-        local!(addnode),
-    ),
-    row("disconnectnode", &[Arg::opt("address", Kind::Str), Arg::opt("nodeid", Kind::Num)], local!(disconnectnode)),
-    row("getaddednodeinfo", &[Arg::opt("node", Kind::Str)], local!(getaddednodeinfo)),
-    row("getnettotals", &[], local!(getnettotals)),
-    row("getnetworkinfo", &[], local!(getnetworkinfo)),
-    row("setnetworkactive", &[Arg::req("state", Kind::Bool)], local!(setnetworkactive)),
-    Method::kernel("getnodeaddresses", Category::Network, &[json("count"), text("network")]),
-    Method::kernel("getaddrmaninfo", Category::Network, &[]),
-    row(
-        "setban",
-        &[
-            Arg::req("subnet", Kind::Str),
-            Arg::req("command", Kind::Str),
-            Arg::opt("bantime", Kind::Num),
-            Arg::opt("absolute", Kind::Bool),
-        ],
-        local!(bans::setban),
-    ),
-    row("listbanned", &[], local!(bans::listbanned)),
-    row("clearbanned", &[], local!(bans::clearbanned)),
-    hidden(
-        "addconnection",
-        &[Arg::req("address", Kind::Str), Arg::req("connection_type", Kind::Str), Arg::req("v2transport", Kind::Bool)],
-        local!(testing::addconnection),
-    ),
-    Method::kernel("addpeeraddress", Category::Hidden, &[text("address"), json("port"), json("tried")]),
-    hidden(
-        "sendmsgtopeer",
-        &[Arg::req("peer_id", Kind::Num), Arg::req("msg_type", Kind::Str), Arg::req("msg", Kind::Hex)],
-        local!(testing::sendmsgtopeer),
-    ),
-    hidden("mockscheduler", &[Arg::req("delta_time", Kind::Num)], local!(testing::mockscheduler)),
-    Method::kernel("getrawaddrman", Category::Hidden, &[]),
+pub(super) const METHODS: &[Declaration] = &[
+    node("getconnectioncount", Network, Viewer, Quick, answer!(getconnectioncount)),
+    node("ping", Network, Administrator, Quick, answer!(ping)),
+    node("getpeerinfo", Network, Viewer, Quick, answer!(getpeerinfo)),
+    node("addnode", Network, Administrator, Quick, answer!(addnode)).params(params![
+        req("node", Kind::Str, ""),
+        req("command", Kind::Str, ""),
+        opt("v2transport", Kind::Bool, "")
+    ]),
+    node("disconnectnode", Network, Administrator, Quick, answer!(disconnectnode))
+        .params(params![opt("address", Kind::Str, ""), opt("nodeid", Kind::Num, "")]),
+    node("getaddednodeinfo", Network, Administrator, Quick, answer!(getaddednodeinfo)).params(params![opt(
+        "node",
+        Kind::Str,
+        ""
+    )]),
+    node("getnettotals", Network, Viewer, Quick, answer!(getnettotals)),
+    node("getnetworkinfo", Network, Viewer, Quick, answer!(getnetworkinfo)),
+    node("setnetworkactive", Network, Administrator, Quick, answer!(setnetworkactive)).params(params![req(
+        "state",
+        Kind::Bool,
+        ""
+    )]),
+    kernel("getnodeaddresses", Network, Administrator, Quick).params(params![json("count"), text("network")]),
+    kernel("getaddrmaninfo", Network, Administrator, Quick),
+    node("setban", Network, Administrator, Quick, answer!(bans::setban)).params(params![
+        req("subnet", Kind::Str, ""),
+        req("command", Kind::Str, ""),
+        opt("bantime", Kind::Num, ""),
+        opt("absolute", Kind::Bool, ""),
+    ]),
+    node("listbanned", Network, Administrator, Quick, answer!(bans::listbanned)),
+    node("clearbanned", Network, Administrator, Quick, answer!(bans::clearbanned)),
+    node("addconnection", Hidden, Administrator, Quick, answer!(testing::addconnection)).params(params![
+        req("address", Kind::Str, ""),
+        req("connection_type", Kind::Str, ""),
+        req("v2transport", Kind::Bool, "")
+    ]),
+    kernel("addpeeraddress", Hidden, Administrator, Quick).params(params![
+        text("address"),
+        json("port"),
+        json("tried")
+    ]),
+    node("sendmsgtopeer", Hidden, Administrator, Quick, answer!(testing::sendmsgtopeer)).params(params![
+        req("peer_id", Kind::Num, ""),
+        req("msg_type", Kind::Str, ""),
+        req("msg", Kind::Hex, "")
+    ]),
+    node("mockscheduler", Hidden, Administrator, Quick, answer!(testing::mockscheduler)).params(params![req(
+        "delta_time",
+        Kind::Num,
+        ""
+    )]),
+    kernel("getrawaddrman", Hidden, Administrator, Quick),
 ];
-
-const fn row(name: &'static str, args: &'static [Arg], handler: Handler) -> Method {
-    Method { name, category: Category::Network, args, summary: "", new: false, handler }
-}
-
-const fn hidden(name: &'static str, args: &'static [Arg], handler: Handler) -> Method {
-    Method { name, category: Category::Hidden, args, summary: "", new: false, handler }
-}
 
 /// The help text of a method, as an error: what Core answers to a word it does not know.
 fn usage_error(ctx: &Ctx, name: &str, number: i32) -> RpcError {

@@ -1,39 +1,29 @@
-//! What Keyless adds for regtest: `faucet`, and the calls that wait for the block of `-automine`.
+//! What Keyless adds for regtest: `faucet`.
 
 use bitcoin::{Address, Amount, Network, TxOut};
 
 use crate::args::Args;
 use crate::backend::Ctx;
+use crate::declaration::prelude::*;
 use crate::error::RpcError;
-use crate::local;
-use crate::table::{Arg, Category, Kind, Method, RpcResult};
 
-pub static METHODS: &[Method] = &[Method {
-    name: "faucet",
-    category: Category::Mining,
-    args: &[Arg::req("address", Kind::Str), Arg::opt("amount", Kind::Amount)],
-    summary: "Pays an address from newly mined coins, and confirms the payment. Regtest only.",
-    new: true,
-    handler: local!(faucet),
-}];
+pub(super) const METHODS: &[Declaration] = &[own("faucet", Administrator, Quick, answer!(faucet))
+    .category(Category::Mining)
+    .about(&[
+        "Pays an address from newly mined coins, and confirms the payment. Regtest only.",
+        "The coins are block rewards at a script that anyone can spend, so no wallet is needed and none is \
+             charged. The call returns when the payment has one confirmation.",
+        "If the faucet has too few mature coins, it first mines 100 blocks or more, which also confirm the \
+             mempool. Regtest's subsidy halves every 150 blocks, so a long chain limits the amount.",
+    ])
+    .params(params![
+        req("address", Kind::Str, "The regtest address to pay."),
+        opt("amount", Kind::Amount, "The amount in BTC.").default("1"),
+    ])
+    .returns(&[hex("", "The transaction ID.")])
+    .examples(&[r#"["<address>"]"#, r#"["<address>",0.5]"#])];
 
-/// Whether the method can put a transaction into the mempool.
-pub fn submits_transaction(method: &str) -> bool {
-    matches!(
-        method,
-        "sendrawtransaction"
-            | "submitpackage"
-            | "sendtoaddress"
-            | "sendmany"
-            | "send"
-            | "sendall"
-            | "bumpfee"
-            | "movecoins"
-            | "renewcoins"
-    )
-}
-
-async fn faucet(ctx: Ctx, args: Args) -> RpcResult {
+async fn faucet(ctx: Ctx, args: Args) -> Result<String, RpcError> {
     if !ctx.services.control.is_regtest() {
         return Err(RpcError::misc("faucet works only on regtest. Start a node with -regtest to use it."));
     }
@@ -47,5 +37,5 @@ async fn faucet(ctx: Ctx, args: Args) -> RpcResult {
         return Err(RpcError::type_error("Invalid amount for send"));
     }
     let txid = ctx.services.control.faucet(TxOut { value, script_pubkey: address.script_pubkey() }).await?;
-    Ok(txid.to_string().into())
+    Ok(txid.to_string())
 }

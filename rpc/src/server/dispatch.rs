@@ -9,9 +9,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, Waker};
 
-use jsonrpsee::types::{ErrorObjectOwned, Id, Params};
-use jsonrpsee::{ConnectionId, Extensions, MethodCallback, MethodResponse, RpcModule};
-use serde::Deserialize;
+use jsonrpsee::types::{Id, Params};
+use jsonrpsee::{ConnectionId, Extensions, MethodCallback, RpcModule};
 use tokio::runtime::Handle;
 use tracing::error;
 
@@ -19,17 +18,15 @@ use super::{StartReason, psbt_size};
 use crate::args::Args;
 use crate::backend::{Ctx, Services};
 use crate::code;
-use crate::error::{Causes, Reason, RpcError};
+use crate::declaration::Declaration;
+use crate::error::{Causes, Explained, Reason, RpcError};
 use crate::json::Value;
 use crate::methods;
 use crate::table::{Handler, Method};
 use crate::wallet::with_names;
 
-/// Wallet calls that are brief unless they wait for the chain or another member. Only then do they become a task.
-const USUALLY_BRIEF: [&str; 2] = ["getwalletinfo", "gettransaction"];
-
-/// Where a callback leaves the JSON text that it gives.
-type Slot = Arc<OnceLock<String>>;
+/// Where a callback leaves its JSON text or its error.
+type Slot = Arc<OnceLock<Result<String, Explained>>>;
 
 /// The registered methods.
 pub struct Dispatcher {
@@ -41,21 +38,16 @@ pub struct Dispatcher {
     warm: AtomicBool,
 }
 
-/// A reply of the module, but the result.
-#[derive(Deserialize)]
-struct Reply {
-    error: Option<ErrorObjectOwned>,
-}
-
 impl Dispatcher {
     /// Registers every row of the table; the wallet's only where there are wallets.
     pub fn new(services: Arc<Services>, tasks: Handle) -> Result<Dispatcher, StartReason> {
         let mut module = RpcModule::new(());
-        for method in methods::all(services.wallets.is_some()) {
+        for declared @ Declaration { method, .. } in methods::declarations(services.wallets.is_some()) {
             let registered = if matches!(method.handler, Handler::KernelBrief) {
                 module.register_method(method.name, move |params, _, extensions| run_brief(method, &params, extensions))
             } else {
-                module.register_async_method(method.name, move |params, _, extensions| run(method, params, extensions))
+                module
+                    .register_async_method(method.name, move |params, _, extensions| run(declared, params, extensions))
             };
             registered.map_err(|error| StartReason::Config(error.to_string()))?;
         }
@@ -68,7 +60,7 @@ impl Dispatcher {
     }
 
     /// Calls a method; the result is JSON text.
-    pub async fn call(&self, method: &str, params: &Value, ctx: Ctx) -> Result<String, RpcError> {
+    pub async fn call(&self, method: &str, params: &Value, ctx: Ctx) -> Result<String, Explained> {
         self.check_warm()?;
         psbt_size::check(method, params)?;
         let params = params.compact();
@@ -76,37 +68,34 @@ impl Dispatcher {
         extensions.insert(ctx);
         let slot = Slot::default();
         extensions.insert(Arc::clone(&slot));
-        let response = match self.module.method(method) {
+        match self.module.method(method) {
             Some(MethodCallback::Sync(callback)) => {
-                callback(Id::Number(0), Params::new(Some(&params)), usize::MAX, extensions)
+                callback(Id::Number(0), Params::new(Some(&params)), usize::MAX, extensions);
             }
             Some(MethodCallback::Async(callback)) => {
                 let params = Params::new(Some(&params)).into_owned();
                 let answer = callback(Id::Number(0), params, ConnectionId(0), usize::MAX, extensions);
-                let answer = crate::caller::limited(crate::caller::is_limited(), answer);
-                let answer = crate::caller::Reply::inherit(answer);
-                let mut answer = Box::pin(Causes::current().scope(answer));
-                if USUALLY_BRIEF.contains(&method) {
+                let answer = crate::caller::limited(crate::caller::is_limited(), async { drop(answer.await) });
+                let mut answer = Box::pin(crate::caller::Reply::inherit(answer));
+                let is_done = methods::declaration(method).is_some_and(|declared| declared.is_usually_brief) && {
                     let _runtime = self.tasks.enter();
-                    if let Poll::Ready(response) = answer.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
-                        drop(answer);
-                        return outcome(response, slot);
-                    }
-                }
-                self.tasks.spawn(answer).await.map_err(|failure| {
+                    answer.as_mut().poll(&mut Context::from_waker(Waker::noop())) == Poll::Ready(())
+                };
+                if !is_done && let Err(failure) = self.tasks.spawn(answer).await {
                     error!(target: "rpc", method, %failure, "a method ended abnormally");
-                    RpcError::internal("the call was interrupted")
-                })?
+                }
             }
-            _ => return Err(RpcError::method_not_found()),
-        };
-        outcome(response, slot)
+            _ => return Err(RpcError::method_not_found().into()),
+        }
+        let outcome = Arc::into_inner(slot).and_then(OnceLock::into_inner);
+        outcome.unwrap_or_else(|| Err(RpcError::internal("the call was interrupted").into()))
     }
 
     /// [`Self::call`], with the result parsed.
-    pub async fn call_for_value(&self, method: &str, params: &Value, ctx: Ctx) -> Result<Value, RpcError> {
+    pub async fn call_for_value(&self, method: &str, params: &Value, ctx: Ctx) -> Result<Value, Explained> {
         let result = self.call(method, params, ctx).await?;
-        Value::parse(&result).map_err(|error| RpcError::internal(format!("unreadable result of {method}: {error}")))
+        Ok(Value::parse(&result)
+            .map_err(|error| RpcError::internal(format!("unreadable result of {method}: {error}")))?)
     }
 
     fn check_warm(&self) -> Result<(), RpcError> {
@@ -121,79 +110,46 @@ impl Dispatcher {
     }
 }
 
-/// What a call left in its slot, or the error in the module's reply.
-fn outcome(response: MethodResponse, slot: Slot) -> Result<String, RpcError> {
-    let reply: Reply = serde_json::from_str(response.as_json().get())
-        .map_err(|failure| RpcError::internal(format!("unreadable answer: {failure}")))?;
-    // It may hold the extensions still.
-    drop(response);
-    match reply.error {
-        Some(error) => Err(RpcError::new(error.code(), error.message())),
-        None => Arc::into_inner(slot)
-            .and_then(OnceLock::into_inner)
-            .ok_or_else(|| RpcError::internal("a call gave neither a result nor an error")),
+async fn run(declared: &'static Declaration, params: Params<'static>, extensions: Extensions) {
+    let (Some(ctx), Some(slot)) = (extensions.get::<Ctx>(), extensions.get::<Slot>()) else { return };
+    let outcome = Causes::default().scope(answer(declared, params.as_str().unwrap_or("[]"), ctx)).await;
+    if outcome.is_ok() && declared.effect.broadcasts() {
+        ctx.services.control.transaction_submitted().await;
     }
+    // Empty until now: each call has its own.
+    let _ = slot.set(outcome.map_err(|failed| with_general_reason(&declared.method, failed)));
 }
 
-async fn run(method: &'static Method, params: Params<'static>, extensions: Extensions) -> Result<(), ErrorObjectOwned> {
-    let (Some(ctx), Some(slot)) = (extensions.get::<Ctx>().cloned(), extensions.get::<Slot>()) else {
-        return Err(no_context());
-    };
-    let params = params.as_str().unwrap_or("[]").to_owned();
-    let control = Arc::clone(&ctx.services.control);
-    let outcome = match method.handler {
-        Handler::Kernel | Handler::KernelBrief => ctx.kernel(method.name, params).await,
-        Handler::Local(function) => match bind(method, &params, &ctx).await {
-            Ok(args) => {
-                let wallets = ctx.services.wallets.clone();
-                let mut outcome = crate::caller::scope(&ctx.user.clone(), function(ctx, args)).await;
-                if let Some(wallets) = wallets {
-                    outcome = with_names(wallets.as_ref(), method.name, outcome);
-                }
-                outcome.map(|value| value.compact())
-            }
-            Err(error) => Err(error),
-        },
-    };
-    if outcome.is_ok() && methods::regtest::submits_transaction(method.name) {
-        control.transaction_submitted().await;
+async fn answer(declared: &'static Declaration, params: &str, ctx: &Ctx) -> Result<String, Explained> {
+    let Some(handler) = declared.answer else { return Ok(ctx.kernel(declared.method.name, params.to_owned()).await?) };
+    let args = bind(&declared.method, params, ctx).await?;
+    let mut outcome = crate::caller::scope(&ctx.user, handler(ctx.clone(), args)).await;
+    if let Some(wallets) = &ctx.services.wallets {
+        with_names(wallets.as_ref(), declared, &mut outcome);
     }
-    fill(slot, outcome.map_err(|error| with_general_reason(method, error)))
+    Ok(outcome?.compact())
 }
 
 /// Gives a reason to an error that has none, if Core does not have the method.
-fn with_general_reason(method: &Method, error: RpcError) -> RpcError {
-    if !method.new || error.cause().is_some() {
-        return error;
+fn with_general_reason(method: &Method, failed: Explained) -> Explained {
+    if !method.new || failed.cause.is_some() {
+        return failed;
     }
-    match error.code {
+    match failed.error.code {
         code::RPC_INVALID_PARAMETER
         | code::RPC_TYPE_ERROR
         | code::RPC_INVALID_ADDRESS_OR_KEY
         | code::RPC_DESERIALIZATION_ERROR
-        | code::RPC_WALLET_INVALID_LABEL_NAME => error.because(Reason::InvalidArgument),
-        code::RPC_WALLET_ERROR => error.because(Reason::Failed),
-        _ => error,
+        | code::RPC_WALLET_INVALID_LABEL_NAME => Explained::new(failed.error, Reason::InvalidArgument),
+        code::RPC_WALLET_ERROR => Explained::new(failed.error, Reason::Failed),
+        _ => failed,
     }
 }
 
-fn run_brief(method: &'static Method, params: &Params<'_>, extensions: &Extensions) -> Result<(), ErrorObjectOwned> {
-    let (Some(ctx), Some(slot)) = (extensions.get::<Ctx>(), extensions.get::<Slot>()) else {
-        return Err(no_context());
-    };
-    let params = params.as_str().unwrap_or("[]");
-    fill(slot, ctx.services.kernel.execute(method.name, params, &ctx.user, &ctx.uri))
-}
-
-fn fill(slot: &Slot, outcome: Result<String, RpcError>) -> Result<(), ErrorObjectOwned> {
-    let text = outcome.map_err(|error| ErrorObjectOwned::owned(error.code, error.message, None::<()>))?;
-    // Empty until now: each call has its own.
-    let _ = slot.set(text);
-    Ok(())
-}
-
-fn no_context() -> ErrorObjectOwned {
-    ErrorObjectOwned::owned(code::RPC_INTERNAL_ERROR, "no context", None::<()>)
+fn run_brief(method: &'static Method, params: &Params<'_>, extensions: &Extensions) {
+    let (Some(ctx), Some(slot)) = (extensions.get::<Ctx>(), extensions.get::<Slot>()) else { return };
+    let outcome = ctx.services.kernel.execute(method.name, params.as_str().unwrap_or("[]"), &ctx.user, &ctx.uri);
+    let _ = slot.set(outcome.map_err(Explained::from));
 }
 
 async fn bind(method: &'static Method, params: &str, ctx: &Ctx) -> Result<Args, RpcError> {

@@ -1,49 +1,20 @@
 //! `-rpcrole`: the roles of RPC users.
 //!
-//! | module | holds |
-//! | --- | --- |
-//! | `classes` | which roles may call each method |
-//! | `subjects` | which requests and sessions a role may answer or abort |
+//! A method's declaration names the role that may call it. `subjects` limits which requests a role may answer or abort.
 
-mod classes;
 pub(super) mod subjects;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use self::classes::Class;
 use super::{COOKIE_USER, Config};
+use crate::declaration::Role;
 use crate::error::{Explained, Reason, RpcError};
+use crate::methods;
 
 /// The error code of a call that the user's roles do not allow. Over HTTP, a forbidden method also has status 403.
 pub const FORBIDDEN: i32 = -32001;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Role {
-    Viewer,
-    Payer,
-    Approver,
-    Administrator,
-}
-
-impl Role {
-    const ALL: [Self; 4] = [Self::Viewer, Self::Payer, Self::Approver, Self::Administrator];
-
-    const fn name(self) -> &'static str {
-        match self {
-            Self::Viewer => "viewer",
-            Self::Payer => "payer",
-            Self::Approver => "approver",
-            Self::Administrator => "administrator",
-        }
-    }
-
-    fn allows(self, class: Class) -> bool {
-        matches!(
-            (self, class),
-            (Self::Administrator, _) | (_, Class::Read) | (Self::Payer, Class::Pay) | (Self::Approver, Class::Approve)
-        )
-    }
-}
+const ROLES: [Role; 4] = [Role::Viewer, Role::Payer, Role::Approver, Role::Administrator];
 
 /// What is wrong with the `-rpcrole` options.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -77,7 +48,7 @@ impl Roles {
                 return Err(RoleError::UnknownUser(user.to_owned()));
             }
             for name in names.split(',').map(str::trim) {
-                let role = Role::ALL.into_iter().find(|role| role.name().eq_ignore_ascii_case(name));
+                let role = ROLES.into_iter().find(|role| role.name().eq_ignore_ascii_case(name));
                 let role = role.ok_or_else(|| RoleError::UnknownRole(name.to_owned()))?;
                 roles.entry(user.to_owned()).or_default().insert(role);
             }
@@ -103,19 +74,19 @@ impl Roles {
         Some(self.0.get(user)?.iter().map(|role| role.name()).collect::<Vec<_>>().join(" and "))
     }
 
-    /// Why the user's roles forbid a method, if they do. A method without a class is for administrators.
+    /// Why the user's roles forbid a method, if they do. An unknown method is for administrators.
     pub(super) fn refusal(&self, user: &str, method: &str) -> Option<Explained> {
         let roles = self.0.get(user)?;
-        let class = Class::of(method).unwrap_or(Class::Administer);
-        if roles.iter().any(|role| role.allows(class)) {
+        let needed = methods::declaration(method).map_or(Role::Administrator, |declared| declared.role);
+        if needed == Role::Viewer || roles.contains(&needed) || roles.contains(&Role::Administrator) {
             return None;
         }
-        let (has, needs) = (self.describe(user)?, Role::ALL.into_iter().find(|role| role.allows(class))?.name());
+        let (has, needs) = (self.describe(user)?, needed.name());
         let message = format!(
             "As {has}, the user {user} may not call {method}. That needs the role {needs}, which the node's \
              administrator gives with -rpcrole."
         );
-        Some(Explained { error: RpcError::new(FORBIDDEN, message), cause: Some(Reason::Forbidden.into()) })
+        Some(Explained::new(RpcError::new(FORBIDDEN, message), Reason::Forbidden))
     }
 }
 
@@ -145,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn roles_add_up_and_a_method_without_a_class_is_for_administrators() {
+    fn roles_add_up_and_an_unknown_method_is_for_administrators() {
         let roles = parse(&["ann:payer", "ann:viewer, approver", "bob:administrator"]).unwrap();
         for method in ["getbalance", "sendtoaddress", "approvesigning"] {
             assert_eq!(roles.refusal("ann", method), None);

@@ -42,21 +42,26 @@ impl AuditEntry {
 
 /// An entry of `getauditlog`.
 pub fn value(entry: AuditEntry) -> Value {
+    Value::of(&row(entry))
+}
+
+pub(super) fn row(entry: AuditEntry) -> keyless_api::approvals::AuditEntry {
     let (outcome, user) = split_outcome(&entry.outcome);
-    Value::obj()
-        .with("number", entry.number)
-        .with("time", entry.time)
-        .with("kind", entry.kind)
-        .with("outcome", outcome)
-        .with_opt("user", user)
-        .with("detail", entry.detail)
-        .with_opt("txid", entry.txid)
-        .with_opt("peerid", entry.member)
-        .with_opt("request", entry.request)
-        .with_opt("session", entry.session)
-        .with("previous", entry.previous)
-        .with("body", entry.body)
-        .with("hash", entry.hash)
+    keyless_api::approvals::AuditEntry {
+        number: entry.number,
+        time: entry.time,
+        kind: entry.kind.to_owned(),
+        outcome: outcome.to_owned(),
+        user: user.map(str::to_owned),
+        detail: entry.detail,
+        txid: entry.txid.map(|txid| txid.to_string()),
+        peerid: entry.member,
+        request: entry.request,
+        session: entry.session,
+        previous: entry.previous,
+        body: entry.body,
+        hash: entry.hash,
+    }
 }
 
 /// Why an exported log is not to be believed.

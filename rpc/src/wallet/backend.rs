@@ -11,6 +11,7 @@ mod guard;
 mod health;
 mod members;
 mod payments;
+mod query;
 mod records;
 mod scripts;
 mod shared;
@@ -35,9 +36,10 @@ pub use fallback::{FallbackExport, FallbackInfo};
 pub use guard::{AuditCheck, AuditEntry, Blame, Guarded, PolicyAnswer, PolicyDelay, PolicyInfo, PolicyStatus};
 pub use health::{Health, HealthReason, HealthState, MemberState};
 pub use members::{DecodedSetupCode, MemberLabel, SetupRequest, SetupState};
-pub use payments::{
-    ApprovalContext, EarlierAnswer, Obstacle, ObstacleType, PaymentOutcome, PaymentRecord, PaymentVersion,
-};
+pub use payments::{ApprovalContext, EarlierAnswer, PaymentOutcome, PaymentRecord, PaymentVersion};
+#[doc(hidden)]
+pub use query::Asked;
+pub(crate) use query::ask;
 pub use records::{
     BackupStatus, Balances, BlockRef, BookEntries, BookEntry, CoinState, DescriptorView, InBlock, KeyView, Ledger,
     LedgerInfo, Movement, Outline, PaperStatus, Purpose, Replaceable, Unspent, UnspentFilter, WalletTx,
@@ -493,6 +495,9 @@ pub trait WalletHandle: Guarded {
     }
     /// Returns once the wallet has seen every block and transaction the node had when this was called.
     async fn synced(&self) -> Result<()>;
+    /// Answers the queries that the wallet knows. All new work goes through here, and these traits gain no more methods.
+    #[doc(hidden)]
+    async fn answer(&self, _asked: &mut Asked) {}
     /// Reads the ledger under its lock: short work only, and no `await`.
     fn read(&self, f: &mut dyn FnMut(&dyn Ledger));
 
@@ -656,10 +661,6 @@ pub trait WalletHandle: Guarded {
     }
     /// The reason of such a payment's error.
     fn payment_error_reason(&self, _session: &str) -> Option<Reason> {
-        None
-    }
-    /// What one of them waits for, if it is a payment or its request.
-    fn session_obstacle(&self, _session: &str) -> Option<Obstacle> {
         None
     }
     /// Ends one of them here. False if there is none of that id under way.

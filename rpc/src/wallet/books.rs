@@ -15,80 +15,122 @@ mod statement;
 mod summary;
 mod versions;
 
-use crate::local;
-use crate::table::{Arg, Kind, Method};
+use crate::declaration::prelude::*;
 
-const FROM: Arg = Arg::opt("from", Kind::Str).text();
-const TO: Arg = Arg::opt("to", Kind::Str).text();
-const TXID: Arg = Arg::req("txid", Kind::Hex);
-const OPTIONS: Arg = Arg::opt("options", Kind::NamedObj).oneline("options");
-const COUNT: Arg = Arg::opt("count", Kind::Num);
-const SKIP: Arg = Arg::opt("skip", Kind::Num);
-const SEARCH: Arg = Arg::opt("search", Kind::Str).text();
+const COUNT: Param = opt("count", Kind::Num, "How many entries to return, at most 10000.").default("20");
+const SKIP: Param = opt("skip", Kind::Num, "How many entries to skip first.").default("0");
+const FROM: Param = opt("from", Kind::Str, "The first day, as YYYY-MM-DD in UTC.").text().default("the beginning");
+const TO: Param = opt("to", Kind::Str, "The last day, which is included.").text().default("no limit");
+const NOTED: Param = req("txid", Kind::Hex, "The ID of a transaction of the wallet.");
 
-pub(super) const METHODS: &[Method] = &[
-    Method::ours(
-        "listhistory",
-        &[OPTIONS.inner(&[
+pub(super) const METHODS: &[Declaration] = &[
+    own("listhistory", Viewer, Quick, answer!(listing::listhistory))
+        .about(&[
+            "Lists the wallet's transactions, newest first, with search and filters.",
+            "Unlike listtransactions, this has one row for each transaction, and includes those that pay only change, \
+             such as cancellations.",
+        ])
+        .params(params![OPTIONS.oneline("options").inner(params![
+                COUNT,
+                SKIP,
+                opt(
+                    "search",
+                    Kind::Str,
+                    "Words that must all match. A word matches a part of a note or label, 6 or more digits of the ID, \
+                     an address or the start of a SegWit address, or the exact amount of an output in BTC. Case is \
+                     ignored."
+                )
+                .text(),
+                opt("category", Kind::Str, "Only transactions of this category."),
+                opt("status", Kind::Str, "Only transactions with this status."),
+                FROM,
+                TO,
+                opt("txid", Kind::Hex, "Only this transaction."),
+                opt(
+                    "grouped",
+                    Kind::Bool,
+                    "One row for each payment, with its fee bumps and its cancellation as versions."
+                )
+                .default("false"),
+            ]),])
+        .examples(&["[]", r#"[{"search":"rent","from":"2025-01-01"}]"#]),
+    own("getavailablebalance", Viewer, Quick, answer!(coins::getavailablebalance)).about(&[
+        "Shows how much a new payment can spend now, and what holds the rest of the balance.",
+        "The four amounts add up to the trusted balance of getbalances.",
+    ]),
+    own("listcoins", Viewer, Quick, answer!(coins::listcoins))
+        .about(&[
+            "Lists the wallet's coins a page at a time, largest first.",
+            "Immature coins are left out, as are those that an unconfirmed transaction spends.",
+        ])
+        .params(params![OPTIONS.oneline("options").inner(params![
             COUNT,
             SKIP,
-            SEARCH,
-            Arg::opt("category", Kind::Str),
-            Arg::opt("status", Kind::Str),
-            FROM,
-            TO,
-            Arg::opt("txid", Kind::Hex),
-            Arg::opt("grouped", Kind::Bool),
-        ])],
-        "Lists the wallet's transactions, newest first, with search and filters.",
-        local!(listing::listhistory),
-    ),
-    Method::ours(
-        "getavailablebalance",
-        &[],
-        "Shows how much a new payment can spend now, and what holds the rest of the balance.",
-        local!(coins::getavailablebalance),
-    ),
-    Method::ours(
-        "listcoins",
-        &[OPTIONS.inner(&[COUNT, SKIP, Arg::opt("locked", Kind::Bool)])],
-        "Lists the wallet's coins a page at a time, largest first.",
-        local!(coins::listcoins),
-    ),
-    Method::ours(
-        "listaddressbook",
-        &[OPTIONS.inner(&[COUNT, SKIP, SEARCH, Arg::opt("purpose", Kind::Str)])],
-        "Lists the labelled addresses in the order of their labels, and who labelled them.",
-        local!(address_book::listaddressbook),
-    ),
-    Method::ours(
-        "setnote",
-        &[TXID, Arg::req("note", Kind::Str).text(), Arg::opt("vout", Kind::Num)],
-        "Sets the note of a transaction, or of one of its outputs.",
-        local!(notes::setnote),
-    ),
-    Method::ours(
-        "getnotes",
-        &[TXID],
-        "Shows the notes of a transaction and of its outputs, and who wrote them.",
-        local!(notes::getnotes),
-    ),
-    Method::ours(
-        "exporthistory",
-        &[FROM, TO],
-        "Returns the confirmed transactions of a range of dates as CSV.",
-        local!(statement::exporthistory),
-    ),
-    Method::ours(
-        "exportlabels",
-        &[],
-        "Returns the wallet's labels, notes and locked coins in the format of BIP329.",
-        local!(bip329::exportlabels),
-    ),
-    Method::ours(
-        "importlabels",
-        &[Arg::req("labels", Kind::Str).text()],
-        "Sets labels, notes and coin locks from a BIP329 file.",
-        local!(bip329::importlabels),
-    ),
+            opt("locked", Kind::Bool, "List the locked coins instead of the others.").default("false"),
+        ]),])
+        .examples(&["[]", r#"[{"locked":true}]"#]),
+    own("listaddressbook", Viewer, Quick, answer!(address_book::listaddressbook))
+        .about(&[
+            "Lists the labelled addresses in the order of their labels, and who labelled them.",
+            "All members share the address book. setlabel adds or renames an entry, and an empty label removes it.",
+        ])
+        .params(params![OPTIONS.oneline("options").inner(params![
+                COUNT,
+                SKIP,
+                opt(
+                    "search",
+                    Kind::Str,
+                    "Words that must all match: a part of the label, the address, or the start of a SegWit address."
+                )
+                .text(),
+                opt(
+                    "purpose",
+                    Kind::Str,
+                    "\"send\" for other people's addresses only, \"receive\" for the wallet's own."
+                ),
+            ]),])
+        .examples(&["[]", r#"[{"purpose":"send","search":"ann"}]"#]),
+    own("setnote", Payer, Quick, answer!(notes::setnote))
+        .about(&[
+            "Sets the note of a transaction, or of one of its outputs.",
+            "All members share the notes. A transaction's note is its \"comment\" in gettransaction.",
+            "In getnotes, listhistory, listcoins and the exports, a note also shows on the payment's other versions, \
+             such as a fee bump. Changing or removing it there changes it for all of them.",
+        ])
+        .params(params![
+            NOTED,
+            req("note", Kind::Str, "The text, of at most 10000 bytes. An empty one removes the note.").text(),
+            opt("vout", Kind::Num, "The output that the note is about.").default("the whole transaction"),
+        ])
+        .examples(&[r#"["<txid>","invoice 7"]"#]),
+    own("getnotes", Viewer, Quick, answer!(notes::getnotes))
+        .about(&["Shows the notes of a transaction and of its outputs, and who wrote them."])
+        .params(params![NOTED,])
+        .examples(&[r#"["<txid>"]"#]),
+    own("exporthistory", Viewer, Quick, answer!(statement::exporthistory))
+        .about(&[
+            "Returns the confirmed transactions of a range of dates as CSV.",
+            "Each payment, receipt and fee has one row, dated by its block. Replaced and unconfirmed transactions \
+             have none, and a transfer within the wallet has only its fee. The amounts add up to closing_balance \
+             minus opening_balance.",
+            "A block with an earlier time than one before it in the statement takes that later time, so every period \
+             closes with the balance after some block.",
+            "Text that a spreadsheet would run as a formula gets an apostrophe in front.",
+        ])
+        .params(params![FROM, TO,])
+        .examples(&[r#"["2025-01-01","2025-03-31"]"#]),
+    own("exportlabels", Viewer, Quick, answer!(bip329::exportlabels))
+        .about(&["Returns the wallet's labels, notes and locked coins in the format of BIP329."])
+        .returning("One JSON object on each line, of type addr, tx or output."),
+    own("importlabels", Payer, Quick, answer!(bip329::importlabels))
+        .about(&[
+            "Sets labels, notes and coin locks from a BIP329 file.",
+            "The label of an addr record acts as setlabel, and that of a tx or output record as setnote. Each \
+             replaces what was there. An output record with \"spendable\" locks or unlocks that coin. Other records, \
+             and those of other wallets' transactions, are counted as skipped. If a line is malformed, nothing is \
+             imported.",
+            "Several labels for one transaction or output are joined with commas. An address keeps its last label.",
+        ])
+        .params(params![req("labels", Kind::Str, "The text of the file.").text(),])
+        .examples(&[r#"["<text>"]"#]),
 ];

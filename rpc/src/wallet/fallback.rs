@@ -1,18 +1,18 @@
 //! Fallback keys: their terms as JSON, and `exportfallback`.
 
 use bitcoin::Network;
+use keyless_api::quorum::{self as shown, ImportRequest};
 use tss_wallet::keys::fallback::FallbackTerms;
 use tss_wallet::text::escape_controls;
 use tss_wallet::wallet::spend::fees::input_weight;
 
 use crate::args::{self, Args};
 use crate::backend::Ctx;
+use crate::declaration::prelude::*;
 use crate::error::RpcError;
 use crate::json::Value;
-use crate::local;
-use crate::table::{Method, RpcResult};
 
-use super::backend::{AddressType, FallbackExport, Result, WalletHandle};
+use super::backend::{AddressType, FallbackExport, FallbackInfo, Result, WalletHandle};
 use super::params::{check_options, require_members};
 use super::select;
 
@@ -20,12 +20,13 @@ use super::select;
 const MAX_LAST_INDEX: u32 = 999_999;
 const BLOCKS_PER_DAY: f64 = 144.0;
 
-pub(super) const METHODS: &[Method] = &[Method::ours(
-    "exportfallback",
-    &[],
-    "Returns what the holder of a fallback key needs to spend the wallet's coins with Bitcoin Core.",
-    local!(exportfallback),
-)];
+pub(super) const METHODS: &[Declaration] = &[own("exportfallback", Administrator, Quick, answer!(exportfallback))
+    .about(&[
+        "Returns what the holder of a fallback key needs to spend the wallet's coins with Bitcoin Core.",
+        "A fallback key alone finds no coins, so its holder must keep this export. It stays valid when shares or \
+             members change. It cannot spend, but it reveals every address.",
+        "The call ends the warning fallback_unexported on this member.",
+    ])];
 
 /// Reads `quorum.fallback` of `createwallet`.
 pub(super) fn terms(value: &Value, network: Network) -> Result<Option<FallbackTerms>> {
@@ -42,28 +43,35 @@ pub(super) fn terms(value: &Value, network: Network) -> Result<Option<FallbackTe
 }
 
 /// The field `fallback` of `getquoruminfo`.
-pub(super) fn describe(wallet: &dyn WalletHandle) -> Option<Value> {
-    let info = wallet.fallback()?;
-    let shown = Value::obj().with("keys", info.terms.keys()).with("threshold", info.terms.threshold());
-    Some(shown.with("blocks", info.terms.blocks()).with("descriptor", info.descriptor))
+pub(super) fn describe(wallet: &dyn WalletHandle) -> Option<shown::Fallback> {
+    let FallbackInfo { terms, descriptor, .. } = wallet.fallback()?;
+    Some(shown::Fallback {
+        keys: terms.keys(),
+        threshold: terms.threshold().into(),
+        blocks: terms.blocks().into(),
+        descriptor,
+    })
 }
 
-async fn exportfallback(ctx: Ctx, _args: Args) -> RpcResult {
+async fn exportfallback(ctx: Ctx, _args: Args) -> Result<shown::FallbackExport> {
     let wallet = select::synced(&ctx).await?;
     let mut export = wallet.export_fallback().await?.ok_or_else(|| {
         RpcError::invalid_parameter("This wallet has no fallback key. Only a new wallet can get one (createwallet)")
     })?;
     export.last_index = export.last_index.min(MAX_LAST_INDEX);
     let instructions = instructions(wallet.name(), ctx.wallets()?.network(), &export);
-    Ok(Value::obj().with("descriptors", import_requests(&export)).with("instructions", instructions))
+    Ok(shown::FallbackExport { descriptors: import_requests(&export).into(), instructions })
 }
 
 /// They are not active, so the holder's wallet hands out no address that a member may use too.
-fn import_requests(export: &FallbackExport) -> Value {
-    Value::arr([(&export.receiving, false), (&export.change, true)].map(|(descriptor, internal)| {
-        let request = Value::obj().with("desc", descriptor).with("timestamp", export.birth_time);
-        request.with("range", vec![0, export.last_index]).with("internal", internal)
-    }))
+fn import_requests(export: &FallbackExport) -> [ImportRequest; 2] {
+    let (timestamp, range) = (export.birth_time, [0, export.last_index]);
+    [(&export.receiving, false), (&export.change, true)].map(|(desc, internal)| ImportRequest {
+        desc: desc.clone(),
+        timestamp,
+        range,
+        internal,
+    })
 }
 
 /// `contrib/guides/holder.sh` runs every command. None contains the wallet's name, which another member may have chosen.
@@ -80,7 +88,7 @@ fn instructions(name: &str, network: Network, export: &FallbackExport) -> String
         days = f64::from(terms.blocks()) / BLOCKS_PER_DAY,
         chain = network.to_core_arg(),
         id = export.receiving.rsplit('#').next().unwrap_or_default(),
-        requests = import_requests(export).compact(),
+        requests = Value::of(&import_requests(export)).compact(),
         last_index = export.last_index,
         max_index = MAX_LAST_INDEX,
         factor = tenths as f64 / 10.0,

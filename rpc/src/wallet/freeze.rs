@@ -1,24 +1,32 @@
 //! The emergency stop: `freezewallet` and `unfreezewallet`.
 
+use keyless_api::quorum::Frozen;
+
 use crate::args::Args;
 use crate::backend::Ctx;
+use crate::declaration::prelude::*;
 use crate::error::{RpcError, code};
-use crate::json::Value;
-use crate::local;
-use crate::table::{Arg, Kind, Method, RpcResult};
 
 use super::backend::Result;
-use super::manage::with_warnings;
 use super::select;
 
-pub(super) const METHODS: &[Method] = &[
-    Method::ours(
-        "freezewallet",
-        &[Arg::req("reason", Kind::Str).text()],
-        "Stops all signing for the wallet, on every member.",
-        local!(freezewallet),
-    ),
-    Method::ours("unfreezewallet", &[], "Lifts a freeze on this member.", local!(unfreezewallet)),
+pub(super) const METHODS: &[Declaration] = &[
+    own("freezewallet", Approver, Quick, answer!(freezewallet))
+        .about(&[
+            "Stops all signing for the wallet, on every member.",
+            "Every member that hears of the freeze stops signing until its own administrator runs unfreezewallet. New \
+             payments fail, and those that wait for approval keep waiting. Transactions that are already signed stay \
+             valid. Members can still be suspended and removed.",
+            "The wallet may be locked or unloaded. The call waits up to about two seconds for the other members, and \
+             warns of each that has not confirmed. A member that has suspended this one ignores the freeze.",
+        ])
+        .params(params![req("reason", Kind::Str, "A note that all members see. It is cut to 500 characters.").text(),])
+        .examples(&[r#"["unknown payments"]"#]),
+    own("unfreezewallet", Administrator, Quick, answer!(unfreezewallet)).about(&[
+        "Lifts a freeze on this member.",
+        "The other members stay frozen until their administrators do the same; the warnings name them. Waiting \
+             payments then continue, so first reject those that must not be paid.",
+    ]),
 ];
 
 /// The wallet of the request's path, or else the only loaded one, or else the only one for which this node co-signs.
@@ -37,14 +45,14 @@ fn wallet_name(ctx: &Ctx) -> Result<String> {
     }
 }
 
-async fn freezewallet(ctx: Ctx, args: Args) -> RpcResult {
+async fn freezewallet(ctx: Ctx, args: Args) -> Result<Frozen> {
     let name = wallet_name(&ctx)?;
     let warnings = ctx.wallets()?.freeze(&name, args.str(0)?).await?;
-    Ok(with_warnings(Value::obj().with("wallet", name).with("frozen", true), &warnings))
+    Ok(Frozen { wallet: name, frozen: true, warnings })
 }
 
-async fn unfreezewallet(ctx: Ctx, _args: Args) -> RpcResult {
+async fn unfreezewallet(ctx: Ctx, _args: Args) -> Result<Frozen> {
     let name = wallet_name(&ctx)?;
     let warnings = ctx.wallets()?.unfreeze(&name).await?;
-    Ok(with_warnings(Value::obj().with("wallet", name).with("frozen", false), &warnings))
+    Ok(Frozen { wallet: name, frozen: false, warnings })
 }

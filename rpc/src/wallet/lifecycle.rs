@@ -1,110 +1,185 @@
 //! The methods that refresh, reshare, repair and delete a wallet's shares, and suspend members.
 //!
-//! Owns their rows of the table too. None of them shows a share, and none changes an address.
+//! None of them shows a share, and none changes an address.
 
 use std::path::Path;
 
+use keyless_api::number::Decimal;
+use keyless_api::shares::{
+    BackupCheck, Erased, Outcome, Refreshed, RemoteMember, RemoteWallet, Repaired, Reshared, Suspension,
+};
+
 use crate::args::{self, Args};
 use crate::backend::Ctx;
+use crate::declaration::prelude::*;
 use crate::error::{Reason, RpcError};
-use crate::json::Value;
-use crate::local;
-use crate::table::{Arg, Kind, Method, RpcResult};
 
-use super::backend::{Redealt, RemoteMember, RemoteWallet, Result};
-use super::manage::with_warnings;
+use super::backend::{self, Redealt, Result};
 use super::select;
 
-pub(super) const METHODS: &[Method] = &[
-    Method::ours(
-        "refreshshares",
-        &[],
+const NEW_BACKUPS: &str = "The new epoch outdates all backups. Run backupwallet on every member afterwards.";
+const CONTINUES: &str = "While approvals are missing, the call fails at once and the change continues by itself when they \
+    are given. listsigningsessions shows it, and abortsigningsession ends it. It waits for a day at most, also across \
+    a restart of this node. Repeating the call is safe: the first repeat after the change has finished returns its result.";
+
+pub(super) const METHODS: &[Declaration] = &[
+    own("refreshshares", Administrator, Waits, answer!(refreshshares)).about(&[
         "Replaces the members' shares with new shares of the same keys.",
-        local!(refreshshares),
-    ),
-    Method::ours(
-        "resharequorum",
-        &[Arg::req("threshold", Kind::Num), Arg::req("members", Kind::Arr).oneline("[\"peerid\",...]")],
-        "Changes the wallet's members or threshold by dealing new shares of the same keys.",
-        local!(resharequorum),
-    ),
-    Method::ours(
-        "repairshare",
-        &[
-            Arg::req("wallet", Kind::Str).text(),
-            Arg::opt("lost", Kind::Str).text(),
-            Arg::opt("fingerprint", Kind::Str).text(),
-        ],
-        "Has the other members deal this node a new share of a wallet.",
-        local!(repairshare),
-    ),
-    Method::ours(
-        "listremotewallets",
-        &[Arg::opt("wallet", Kind::Str).text()],
-        "Asks the connected co-signers for the wallets of which this node holds no share.",
-        local!(listremotewallets),
-    ),
-    Method::ours(
-        "suspendcosigner",
-        &[Arg::req("peerid", Kind::Str).text(), Arg::opt("reason", Kind::Str).text()],
-        "Stops this member from taking part in any session that includes the given member.",
-        local!(suspendcosigner),
-    ),
-    Method::ours(
-        "resumecosigner",
-        &[Arg::req("peerid", Kind::Str).text()],
-        "Ends a suspension made with suspendcosigner.",
-        local!(resumecosigner),
-    ),
-    Method::ours(
-        "readmitcosigner",
-        &[Arg::req("peerid", Kind::Str).text()],
-        "Lets this member use its outdated share with a member that a later epoch has removed.",
-        local!(readmitcosigner),
-    ),
-    Method::ours(
-        "deleteshare",
-        &[
-            Arg::req("wallet", Kind::Str).text(),
-            Arg::req("confirmation", Kind::Str).text(),
-            Arg::opt("force", Kind::Bool),
-        ],
-        "Leaves a wallet's quorum and erases this member's share.",
-        local!(deleteshare),
-    ),
-    Method::ours(
-        "verifysharebackup",
-        &[Arg::req("file", Kind::Str).text(), Arg::opt("passphrase", Kind::Str).text()],
-        "Checks a backup of a member's share without restoring it.",
-        local!(verifysharebackup),
-    ),
-    Method::ours(
-        "recordpapershare",
-        &[Arg::req("epoch", Kind::Num)],
-        "Records the epoch of this member's paper share.",
-        local!(recordpapershare),
-    ),
+        "The members erase their old shares. The addresses do not change, and neither does the key: if the whole \
+             key may have leaked, move to a fresh one with retirewallet.",
+        "At least the threshold, and more than half of all members, must be online and unlocked. A member that is \
+             left out counts as lost until repairshare gives it a new share. Except on regtest, the other operators \
+             must approve leaving a member out (listpendingapprovals).",
+        CONTINUES,
+        NEW_BACKUPS,
+    ]),
+    own("resharequorum", Administrator, Waits, answer!(resharequorum))
+        .about(&[
+            "Changes the wallet's members or threshold by dealing new shares of the same keys.",
+            "The addresses do not change. Every member that is not listed leaves the quorum, even if it is this node. \
+             Every joining member must be online. Except on regtest, the operators of the other members must approve \
+             (listpendingapprovals).",
+            CONTINUES,
+            "The old shares of departed members stay valid until they are erased. If enough members of one epoch have \
+             left to sign together, \"warnings\" says so: move the coins to a fresh key with retirewallet. It also \
+             names members that were left out.",
+            NEW_BACKUPS,
+        ])
+        .params(params![
+            req("threshold", Kind::Num, "How many members must take part in a signature from now on."),
+            req("members", Kind::Arr, "The peer IDs or names of all members from now on.")
+                .oneline("[\"peerid\",...]")
+                .contents(STRINGS),
+        ])
+        .examples(&[r#"[2,["<peerid1>","<peerid2>","<peerid3>"]]"#]),
+    own("repairshare", Administrator, Waits, answer!(repairshare))
+        .about(&[
+            "Has the other members deal this node a new share of a wallet.",
+            "Call this on a member that lost its share or missed a change of shares. Except on regtest, the operators \
+             of the helping members must approve first (listpendingapprovals).",
+            CONTINUES,
+            "A share that replaces one lost with its disk has no passphrase and, except on regtest, no policy: run \
+             encryptwallet and setsigningpolicy. The wallet is loaded when the call returns, unless \"warnings\" says \
+             otherwise. In that case it is still scanning the chain, or the log says why loading failed.",
+            NEW_BACKUPS,
+        ])
+        .params(params![
+            req("wallet", Kind::Str, "The wallet's name.").text(),
+            opt(
+                "lost",
+                Kind::Str,
+                "On a new node: the peer ID or name of the member that it replaces, whose identity was lost too. The \
+                 operators of all helping members must then approve, on every network. Empty if this node is a \
+                 member."
+            )
+            .text(),
+            opt(
+                "fingerprint",
+                Kind::Str,
+                "The wallet's fingerprint, from getquoruminfo on a member that you trust. This node then takes a \
+                 share of that wallet only, without asking. If it is omitted, this node asks its own operator before \
+                 it takes a share, except on regtest."
+            )
+            .text(),
+        ])
+        .examples(&[r#"["treasury"]"#, r#"["treasury","<peerid>","<fingerprint>"]"#]),
+    own("listremotewallets", Administrator, Quick, answer!(listremotewallets))
+        .about(&[
+            "Asks the connected co-signers for the wallets of which this node holds no share.",
+            "A co-signer lists a wallet only to its members, such as a node that has lost its share and kept its \
+             identity. To a node with a new identity, it only confirms that a wallet of the given name exists.",
+            "Each entry is a claim of the co-signers that report it. Compare the fingerprint with getquoruminfo on a \
+             member that you trust before you pass it to repairshare.",
+        ])
+        .params(params![
+            opt("wallet", Kind::Str, "List only wallets with this name, even if this node is not a member.").text(),
+        ])
+        .examples(&["[]", r#"["treasury"]"#]),
+    own("suspendcosigner", Administrator, Quick, answer!(suspendcosigner))
+        .about(&[
+            "Stops this member from taking part in any session that includes the given member.",
+            "The suspension applies to this wallet and lasts until resumecosigner. The other members are told, and \
+             getquoruminfo shows it as a warning and as \"suspended_by\", but each decides for itself. To shut a \
+             member out, suspend it on all the others.",
+        ])
+        .params(params![
+            req(
+                "peerid",
+                Kind::Str,
+                "The peer ID or name of the member to suspend. This node's own suspends its own share."
+            )
+            .text(),
+            opt("reason", Kind::Str, "A note that all members see, the suspended one included.").text().default("\"\""),
+        ])
+        .examples(&[r#"["<peerid>","laptop stolen"]"#]),
+    own("resumecosigner", Administrator, Quick, answer!(resumecosigner))
+        .about(&["Ends a suspension made with suspendcosigner."])
+        .params(
+            params![req("peerid", Kind::Str, "The peer ID or name of the member that this node suspended.").text(),],
+        )
+        .examples(&[r#"["<peerid>"]"#]),
+    own("readmitcosigner", Administrator, Quick, answer!(readmitcosigner))
+        .about(&[
+            "Lets this member use its outdated share with a member that a later epoch has removed.",
+            "Use it only if that epoch's shares are lost for good: anyone with a copy of the removed member's disk \
+             can then ask this member to sign.",
+        ])
+        .params(params![req("peerid", Kind::Str, "The peer ID or name of the removed member.").text(),])
+        .examples(&[r#"["<peerid>"]"#]),
+    own("deleteshare", Administrator, Waits, answer!(deleteshare))
+        .about(&[
+            "Leaves a wallet's quorum and erases this member's share.",
+            "The other members first reshare without this one, with the approvals and warnings of resharequorum. If \
+             they must approve, the call fails and the departure continues by itself. This cannot be undone.",
+        ])
+        .params(params![
+            req("wallet", Kind::Str, "The wallet's name.").text(),
+            req("confirmation", Kind::Str, "The wallet's name again.").text(),
+            opt(
+                "force",
+                Kind::Bool,
+                "Only erase the share, without a reshare. The quorum then has one share fewer to spare."
+            )
+            .default("false"),
+        ])
+        .examples(&[r#"["treasury","treasury"]"#]),
+    own("verifysharebackup", Administrator, Quick, answer!(verifysharebackup))
+        .about(&[
+            "Checks a backup of a member's share without restoring it.",
+            "This works on any node. It detects an outdated backup only on a member of the wallet, or when at least \
+             the threshold of members is reachable.",
+        ])
+        .params(params![
+            req("file", Kind::Str, "The path, on the node's machine, of a file from backupwallet.").text(),
+            opt("passphrase", Kind::Str, "The backup's passphrase. Omit it if the backup has none.").text(),
+        ])
+        .examples(&[r#"["/mnt/backup/treasury.bak"]"#]),
+    own("recordpapershare", Administrator, Quick, answer!(recordpapershare))
+        .about(&[
+            "Records the epoch of this member's paper share.",
+            "Call it once keyless-recover has checked the written words. The member then warns when a change of \
+             members or threshold calls for a new set of papers. All members warn while fewer than the threshold have \
+             recorded the same epoch.",
+        ])
+        .params(params![req(
+            "epoch",
+            Kind::Num,
+            "The epoch in the paper's first line, or -1 if this member no longer has a paper."
+        ),])
+        .examples(&["[0]"]),
 ];
 
-/// `1.250` from 1,250 milliseconds.
-fn seconds(milliseconds: u64) -> Value {
-    Value::Num(format!("{}.{:03}", milliseconds / 1_000, milliseconds % 1_000))
+fn outcome(Redealt { milliseconds, absent, warnings, .. }: Redealt) -> Outcome {
+    Outcome { seconds: Decimal(milliseconds), absent, warnings }
 }
 
-async fn refreshshares(ctx: Ctx, _args: Args) -> RpcResult {
+async fn refreshshares(ctx: Ctx, _args: Args) -> Result<Refreshed> {
     let wallet = select::wallet(&ctx)?;
     let done = wallet.refresh_shares().await?;
-    let out = Value::obj().with("epoch", done.epoch).with("seconds", seconds(done.milliseconds));
-    Ok(with_left_out(out, done.absent, done.warnings))
+    Ok(Refreshed { epoch: done.epoch, outcome: outcome(done) })
 }
 
-/// Who was left out, and what the operator must know, where there is such.
-fn with_left_out(out: Value, absent: Vec<String>, warnings: Vec<String>) -> Value {
-    let out = if absent.is_empty() { out } else { out.with("absent", Value::arr(absent)) };
-    with_warnings(out, &warnings)
-}
-
-async fn resharequorum(ctx: Ctx, args: Args) -> RpcResult {
+async fn resharequorum(ctx: Ctx, args: Args) -> Result<Reshared> {
     let requested = || -> Result<(u16, Vec<String>)> {
         let members = args.arr(1)?.iter().map(|member| select::member(&ctx, args::str_of(member)?));
         let members = members.collect::<Result<_>>()?;
@@ -121,96 +196,77 @@ async fn resharequorum(ctx: Ctx, args: Args) -> RpcResult {
             ctx.wallets()?.reshare_after_leaving(ctx.wallet.as_deref(), threshold, &members).await.ok_or(error)?
         }
     };
-    let out = Value::obj().with("epoch", done.epoch).with("threshold", done.threshold);
-    let out = out.with("members", Value::arr(done.members)).with("seconds", seconds(done.milliseconds));
-    Ok(with_left_out(out, done.absent, done.warnings))
+    Ok(Reshared { epoch: done.epoch, threshold: done.threshold, members: done.members.clone(), outcome: outcome(done) })
 }
 
-async fn repairshare(ctx: Ctx, args: Args) -> RpcResult {
+async fn repairshare(ctx: Ctx, args: Args) -> Result<Repaired> {
     let lost = args.opt_str(1)?.map(|lost| select::member(&ctx, lost)).transpose()?;
     let (name, lost) = (args.str(0)?, lost.as_deref());
     let done = match args.opt_str(2)?.filter(|fingerprint| !fingerprint.is_empty()) {
         Some(fingerprint) => ctx.wallets()?.repair_share_of(name, lost, fingerprint).await?,
         None => ctx.wallets()?.repair_share(name, lost).await?,
     };
-    Ok(repair_value(Value::obj(), done))
+    Ok(repaired(done))
 }
 
-/// Adds the result of a repair to `out`.
-pub(super) fn repair_value(out: Value, done: Redealt) -> Value {
-    let out = out.with("epoch", done.epoch).with("helpers", Value::arr(done.helpers));
-    with_left_out(out.with("seconds", seconds(done.milliseconds)), done.absent, done.warnings)
+pub(super) fn repaired(done: Redealt) -> Repaired {
+    Repaired { epoch: done.epoch, helpers: done.helpers.clone(), outcome: outcome(done) }
 }
 
-async fn listremotewallets(ctx: Ctx, args: Args) -> RpcResult {
-    Ok(Value::arr(ctx.wallets()?.remote_wallets(args.opt_str(0)?).await?.into_iter().map(remote_value)))
+async fn listremotewallets(ctx: Ctx, args: Args) -> Result<Vec<RemoteWallet>> {
+    Ok(ctx.wallets()?.remote_wallets(args.opt_str(0)?).await?.into_iter().map(remote_row).collect())
 }
 
-fn remote_value(wallet: RemoteWallet) -> Value {
-    let member = |member: RemoteMember| {
-        Value::obj().with("peerid", member.peerid).with("online", member.online).with("self", member.is_self)
-    };
-    let (epoch, threshold, fingerprint, members) = match wallet.quorum {
-        Some(quorum) => (quorum.epoch.into(), quorum.threshold.into(), quorum.fingerprint.into(), quorum.members),
-        None => (Value::Null, Value::Null, Value::Null, Vec::new()),
-    };
-    Value::obj()
-        .with("wallet", wallet.name)
-        .with("epoch", epoch)
-        .with("threshold", threshold)
-        .with("fingerprint", fingerprint)
-        .with("members", Value::arr(members.into_iter().map(member)))
-        .with("reported_by", Value::arr(wallet.reported_by))
+fn remote_row(wallet: backend::RemoteWallet) -> RemoteWallet {
+    let row = RemoteWallet { wallet: wallet.name, reported_by: wallet.reported_by, ..RemoteWallet::default() };
+    let Some(backend::RemoteQuorum { epoch, threshold, fingerprint, members }) = wallet.quorum else { return row };
+    let member = |backend::RemoteMember { peerid, online, is_self }| RemoteMember { peerid, online, is_self };
+    let members = members.into_iter().map(member).collect();
+    RemoteWallet { epoch: Some(epoch), threshold: Some(threshold), fingerprint: Some(fingerprint), members, ..row }
 }
 
-async fn suspendcosigner(ctx: Ctx, args: Args) -> RpcResult {
+async fn suspendcosigner(ctx: Ctx, args: Args) -> Result<Suspension> {
     let wallet = select::wallet(&ctx)?;
     let reason = args.opt_str(1)?.unwrap_or_default();
     let peerid = select::member(&ctx, args.str(0)?)?;
     wallet.suspend(&peerid, Some(reason)).await?;
-    Ok(Value::obj().with("peerid", peerid).with("suspended", true))
+    Ok(Suspension { peerid, suspended: true })
 }
 
-async fn resumecosigner(ctx: Ctx, args: Args) -> RpcResult {
+async fn resumecosigner(ctx: Ctx, args: Args) -> Result<Suspension> {
     let wallet = select::wallet(&ctx)?;
     let peerid = select::member(&ctx, args.str(0)?)?;
     wallet.suspend(&peerid, None).await?;
-    Ok(Value::obj().with("peerid", peerid).with("suspended", false))
+    Ok(Suspension { peerid, suspended: false })
 }
 
-async fn readmitcosigner(ctx: Ctx, args: Args) -> RpcResult {
+async fn readmitcosigner(ctx: Ctx, args: Args) -> Result<()> {
     let wallet = select::wallet(&ctx)?;
     let peerid = select::member(&ctx, args.str(0)?)?;
-    wallet.readmit(&peerid).await?;
-    Ok(Value::Null)
+    wallet.readmit(&peerid).await
 }
 
-async fn recordpapershare(ctx: Ctx, args: Args) -> RpcResult {
+async fn recordpapershare(ctx: Ctx, args: Args) -> Result<()> {
     let wallet = select::wallet(&ctx)?;
     let invalid =
         |_| RpcError::invalid_parameter("Invalid epoch. Give that of the paper's first line, or -1 for no paper");
     let epoch =
         Some(args.int::<i64>(0)?).filter(|epoch| *epoch != -1).map(u32::try_from).transpose().map_err(invalid)?;
-    wallet.record_paper(epoch).await?;
-    Ok(Value::Null)
+    wallet.record_paper(epoch).await
 }
 
-async fn deleteshare(ctx: Ctx, args: Args) -> RpcResult {
+async fn deleteshare(ctx: Ctx, args: Args) -> Result<Erased> {
     let name = args.str(0)?;
     if args.str(1)? != name {
         return Err(RpcError::invalid_parameter("The name of the wallet must be given twice, to confirm the deletion"));
     }
     let (log, warnings) = ctx.wallets()?.delete_share(name, args.opt_bool(2)?.unwrap_or(false)).await?;
-    let log = log.map(|log| log.display().to_string());
-    let out = Value::obj().with("wallet", name).with("erased", true).with_opt("auditlog", log);
-    Ok(with_left_out(out, Vec::new(), warnings))
+    Ok(Erased { wallet: name.to_owned(), erased: true, auditlog: log.map(|log| log.display().to_string()), warnings })
 }
 
-async fn verifysharebackup(ctx: Ctx, args: Args) -> RpcResult {
+async fn verifysharebackup(ctx: Ctx, args: Args) -> Result<BackupCheck> {
     let (check, cause) = ctx.wallets()?.judge_backup(Path::new(args.str(0)?), args.opt_str(1)?).await?;
-    let out = Value::obj().with("valid", check.reason.is_none()).with_opt("wallet", check.wallet);
-    let out = out.with_opt("peerid", check.peerid).with_opt("epoch", check.epoch);
-    Ok(out
-        .with_opt("reason", check.reason)
-        .with_opt("outdated", (cause == Some(Reason::ShareOutdated)).then_some(true)))
+    let (backend::BackupCheck { wallet, peerid, epoch, reason }, outdated) =
+        (check, cause == Some(Reason::ShareOutdated));
+    Ok(BackupCheck { valid: reason.is_none(), wallet, peerid, epoch, reason, outdated })
 }

@@ -1,32 +1,38 @@
 //! Changes that loosen the policy: `comparesigningpolicy` and `cancelpolicychange`.
 
+use keyless_api::policy::{self as shown, Comparison, PolicyInfo};
 use tss_wallet::policy::{FullPolicy, Policy};
 
+use super::backend::Result;
 use crate::args::Args;
 use crate::backend::Ctx;
+use crate::declaration::prelude::*;
 use crate::error::RpcError;
-use crate::json::Value;
-use crate::local;
-use crate::table::{Arg, Kind, Method, RpcResult};
 
 use super::{policy, select};
 
-pub(super) const METHODS: &[Method] = &[
-    Method::ours(
-        "comparesigningpolicy",
-        &[Arg::req("policy", Kind::Obj).unchecked().either().oneline("policy")],
-        "Shows what a policy would allow that this member's current policy does not.",
-        local!(comparesigningpolicy),
-    ),
-    Method::ours(
-        "cancelpolicychange",
-        &[],
+pub(super) const METHODS: &[Declaration] = &[
+    own("comparesigningpolicy", Viewer, Quick, answer!(comparesigningpolicy))
+        .about(&[
+            "Shows what a policy would allow that this member's current policy does not.",
+            "Nothing is changed. A rule is listed unless one current rule provably allows all that it does, so a rule \
+             that only several current rules cover together is listed too.",
+        ])
+        .params(params![
+            req("policy", Kind::Obj, "The policy, as for setsigningpolicy.")
+                .unchecked()
+                .either()
+                .oneline("policy")
+                .contents(shown::Policy::SHAPE),
+        ])
+        .examples(&[r#"[{"rules":[{"name":"all","action":"ask"}]}]"#]),
+    own("cancelpolicychange", Administrator, Quick, answer!(cancelpolicychange)).about(&[
         "Cancels the loosening of this member's policy that waits for its delay.",
-        local!(cancelpolicychange),
-    ),
+        "What the change has already tightened stays. The call fails with error -4 if no change is scheduled.",
+    ]),
 ];
 
-async fn comparesigningpolicy(ctx: Ctx, args: Args) -> RpcResult {
+async fn comparesigningpolicy(ctx: Ctx, args: Args) -> Result<Comparison> {
     let wallet = select::wallet(&ctx)?;
     let new = policy::given_policy(&ctx, wallet.as_ref(), &args).await?;
     let current = wallet.policy_status()?;
@@ -34,15 +40,15 @@ async fn comparesigningpolicy(ctx: Ctx, args: Args) -> RpcResult {
     let old = FullPolicy::new(current.info.policy.unwrap_or_else(Policy::strict), current.restrictions, delay_seconds);
     let loosens = wallet.loosenings(&old, &new)?;
     let delay = (delay_seconds > 0 && !loosens.is_empty()).then_some(delay_seconds);
-    Ok(Value::obj().with("version", current.info.version).with("loosens", Value::arr(loosens)).with_opt("delay", delay))
+    Ok(Comparison { version: current.info.version, loosens, delay })
 }
 
-async fn cancelpolicychange(ctx: Ctx, _args: Args) -> RpcResult {
+async fn cancelpolicychange(ctx: Ctx, _args: Args) -> Result<PolicyInfo> {
     let wallet = select::wallet(&ctx)?;
     if !wallet.cancel_policy_change().await? {
         return Err(RpcError::wallet(
             "No change of the policy is scheduled. It may have taken effect; check getsigningpolicy",
         ));
     }
-    policy::info_value(wallet.as_ref())
+    policy::info(wallet.as_ref())
 }

@@ -6,80 +6,143 @@ use std::sync::Arc;
 use bitcoin::consensus::encode::serialize_hex;
 use bitcoin::hex::DisplayHex;
 use bitcoin::{Amount, Network, Psbt};
+use keyless_api::approvals::{
+    Accusation, Answer, Answered, AuditCheck, AuditEntry, ChangeRequest, EarlierAnswer, NoteShown, PaymentRequest,
+    Request, Sighash, SignedVersion,
+};
 
 use crate::args::Args;
 use crate::backend::Ctx;
-use crate::error::{Reason, RpcError, code};
+use crate::declaration::prelude::*;
+use crate::error::{Explained, Reason, RpcError, code};
 use crate::json::Value;
-use crate::local;
-use crate::table::{Arg, Kind, Method, RpcResult};
 
 use super::backend::{
-    ApprovalRequest, Blame, EarlierAnswer, MemberChange, Obstacle, PaymentOutcome, PaymentRecord, PaymentVersion,
-    PendingApproval, RequestAnswer, WalletHandle,
+    self, ApprovalRequest, Blame, PaymentRecord, PaymentVersion, PendingApproval, RequestAnswer, RequestCourse,
+    WalletHandle, ask,
 };
-use super::manage::with_warnings;
-use super::params::address_of;
-use super::policy::payments_value;
+use super::params::address_text;
 use super::unusual::{self, OutsideLedger};
-use super::{audit, prefix, replacements, select};
+use super::{audit, prefix, replacements, select, shared};
 
 const NO_SUCH_REQUEST: &str = "no such request is waiting for an approval";
 const DEFAULT_ENTRIES: u64 = 100;
 /// Most entries of one answer. The help names both.
 const MAX_ENTRIES: u64 = 10_000;
-/// Which entries of a list are wanted.
-const PAGE: &[Arg] = &[Arg::opt("count", Kind::Num), Arg::opt("skip", Kind::Num)];
 
-pub(super) const METHODS: &[Method] = &[
-    Method::ours(
-        "listpendingapprovals",
-        &[Arg::opt("review", Kind::Bool), Arg::opt("peek", Kind::Bool)],
-        "Lists the requests that wait for this member's operator.",
-        local!(listpendingapprovals),
-    ),
-    Method::ours(
-        "approvesigning",
-        &[Arg::req("id", Kind::Str).text()],
-        "Approves a request that waits for this member's operator.",
-        local!(approvesigning),
-    ),
-    Method::ours(
-        "rejectsigning",
-        &[Arg::req("id", Kind::Str).text(), Arg::opt("reason", Kind::Str).text()],
-        "Rejects a request that waits for this member's operator.",
-        local!(rejectsigning),
-    ),
-    Method::ours(
-        "listpaymentrequests",
-        PAGE,
-        "Lists all members' payments that waited for an operator or were refused, and how they ended.",
-        local!(listpaymentrequests),
-    ),
-    Method::ours(
-        "listchangerequests",
-        PAGE,
-        "Lists all members' changes of shares and imports that waited for an operator, and how they ended.",
-        local!(listchangerequests),
-    ),
-    Method::ours("getauditlog", PAGE, "Returns entries of this member's audit log.", local!(getauditlog)),
-    Method::ours(
-        "verifyauditlog",
-        &[],
+const COURSE_DETAILS: &str = "Every member lists the same requests. If the request path names no wallet, it covers all loaded \
+    wallets. Each entry is the claim of the member that asked, with times by that member's clock. Members that have not been \
+    upgraded report nothing.";
+const REQUEST_ID: Param = req(
+    "id",
+    Kind::Str,
+    "The request's ID from listpendingapprovals, or a unique prefix of at least 4 digits. To change an earlier \
+     answer, give the full ID. If the request path names no wallet, all wallets are searched.",
+)
+.text();
+
+pub(super) const METHODS: &[Declaration] = &[
+    own("listpendingapprovals", Viewer, Quick, answer!(listpendingapprovals))
+        .about(&[
+            "Lists the requests that wait for this member's operator.",
+            "A request is a transaction, a message or a change of shares. If the request path names no wallet, the \
+             list covers all loaded wallets, and the wallets that other members want this node to join.",
+        ])
+        .params(params![
+            opt(
+                "review",
+                Kind::Bool,
+                "Add user, total and unusual to each transaction. This reads the recent history."
+            )
+            .default("false"),
+            opt(
+                "peek",
+                Kind::Bool,
+                "No person reads the result, so the user does not count as having seen the rejections in it."
+            )
+            .default("false"),
+        ]),
+    own("approvesigning", Approver, Quick, answer!(approvesigning))
+        .about(&[
+            "Approves a request that waits for this member's operator.",
+            "This also overrides an earlier rejection, as long as the request waits. A request that has ended cannot \
+             be approved, and the error says how it ended.",
+        ])
+        .params(params![REQUEST_ID,])
+        .examples(&[r#"["<id>"]"#]),
+    own("rejectsigning", Approver, Quick, answer!(rejectsigning))
+        .about(&[
+            "Rejects a request that waits for this member's operator.",
+            "The rejection binds this member only. The others can still sign if they reach the threshold without it, \
+             unless their policies require its approval.",
+        ])
+        .params(params![REQUEST_ID, opt("reason", Kind::Str, "Why the request is rejected.").text().default("\"\""),])
+        .examples(&[r#"["<id>","unknown recipient"]"#]),
+    own("listpaymentrequests", Viewer, Quick, answer!(listpaymentrequests))
+        .about(&[
+            "Lists all members' payments that waited for an operator or were refused, and how they ended.",
+            COURSE_DETAILS,
+            "Payments that every policy signs by itself are not listed. \"payments\" has at most 100 entries.",
+        ])
+        .params(params![
+            opt("count", Kind::Num, "How many entries to return, at most 10000.").default("100"),
+            opt("skip", Kind::Num, "How many of the newest entries to skip.").default("0"),
+        ])
+        .returning("The newest requests, oldest first.")
+        .examples(&["[]", "[10,0]"]),
+    own("listchangerequests", Viewer, Quick, answer!(listchangerequests))
+        .about(&[
+            "Lists all members' changes of shares and imports that waited for an operator, and how they ended.",
+            COURSE_DETAILS,
+            "A new wallet, and the repair of a node without a share, are listed only by listsigningsessions on the \
+             node that asked.",
+        ])
+        .params(params![
+            opt("count", Kind::Num, "How many entries to return, at most 10000.").default("100"),
+            opt("skip", Kind::Num, "How many of the newest entries to skip.").default("0"),
+        ])
+        .returning("The newest requests, oldest first.")
+        .examples(&["[]", "[10,0]"]),
+    own("getauditlog", Viewer, Quick, answer!(getauditlog))
+        .about(&[
+            "Returns entries of this member's audit log.",
+            "The log records what this member was asked to sign, what it decided and what it signed. The entries form \
+             a hash chain. `keyless-cli -verifyauditlog=<file>` checks saved output without a node.",
+            "Every request for which this member released a partial signature is logged. Refusals are rate-limited, \
+             so that no peer can fill the log: for each requesting member, a burst of 256 and then one every ten \
+             seconds. An identical refusal is logged once a minute. Later entries count the ones left out.",
+            "To export a long log, save each page to its own file, raising skip by 10000 until a page is empty. \
+             Entries added meanwhile make the pages overlap, but none is missed.",
+        ])
+        .params(params![
+            opt("count", Kind::Num, "How many entries to return, at most 10000.").default("100"),
+            opt("skip", Kind::Num, "How many of the newest entries to skip.").default("0"),
+        ])
+        .returning("The newest entries, oldest first.")
+        .examples(&["[]", "[10000,10000]"]),
+    own("verifyauditlog", Viewer, Quick, answer!(verifyauditlog)).about(&[
         "Checks every hash in this member's audit log and signs the log's head.",
-        local!(verifyauditlog),
-    ),
-    Method::ours(
-        "listblame",
-        PAGE,
-        "Lists the protocol violations of which this member accuses other members.",
-        local!(listblame),
-    ),
+        "This cannot detect a log that was rewritten on this machine together with its head. To detect that, keep \
+             \"entries\" and \"head\" elsewhere: the entry whose \"number\" is entries - 1 must always have that head \
+             as its \"hash\".",
+    ]),
+    own("listblame", Viewer, Quick, answer!(listblame))
+        .about(&[
+            "Lists the protocol violations of which this member accuses other members.",
+            "\"evidence\" holds the envelopes that the accused member signed, or only the signed headers of long \
+             ones. Older accusations keep only the last headers, and \"reason\" says so.",
+            "For \"equivocation\", the evidence is two broadcasts that contradict each other. Each has 32 bytes of \
+             ceremony ID, 1 byte of round number, 32 bytes of content hash and 64 bytes of signature. For \"wrong \
+             fragment\", it is what the member broadcast when it dealt its share and the fragment that does not match \
+             it, each with its signature.",
+        ])
+        .params(params![
+            opt("count", Kind::Num, "How many entries to return, at most 10000.").default("100"),
+            opt("skip", Kind::Num, "How many of the newest entries to skip.").default("0"),
+        ])
+        .returning("The newest accusations, oldest first.")
+        .examples(&["[]", "[10,0]"]),
 ];
-
-fn or_null(value: Option<impl Into<Value>>) -> Value {
-    value.map_or(Value::Null, Into::into)
-}
 
 /// The wallets that a request covers: the one in its path, or else all. The error is why the path selects no single one.
 fn covered(ctx: &Ctx) -> Result<Vec<Arc<dyn WalletHandle>>, RpcError> {
@@ -113,14 +176,15 @@ fn pending(ctx: &Ctx) -> Result<Vec<ApprovalRequest>, RpcError> {
     Ok(rows)
 }
 
-async fn listpendingapprovals(ctx: Ctx, args: Args) -> RpcResult {
+async fn listpendingapprovals(ctx: Ctx, args: Args) -> Result<Vec<Request>, RpcError> {
     let (network, reviews) = (ctx.wallets()?.network(), args.opt_bool(0)?.unwrap_or(false));
     let (requests, mut outside) = (pending(&ctx)?, BTreeMap::new());
     // First, so that a rejection that arrives meanwhile is shown without counting as seen, and not the reverse.
     if !args.opt_bool(1)?.unwrap_or(false) {
         for row in &requests {
-            let wallet = row.wallet.as_deref().and_then(|name| ctx.wallets().ok()?.get(name));
-            wallet.into_iter().for_each(|wallet| wallet.note_shown(&row.approval.id));
+            let Some(wallet) = wallet_of(&ctx, row) else { continue };
+            // A wallet that does not track this has nothing to note.
+            let _ = ask(wallet.as_ref(), NoteShown(row.approval.id.clone())).await;
         }
     }
     if reviews {
@@ -130,13 +194,21 @@ async fn listpendingapprovals(ctx: Ctx, args: Args) -> RpcResult {
             outside.insert(name, OutsideLedger::read(wallet.as_ref()).await);
         }
     }
-    let rows =
-        requests.into_iter().map(|row| match row.wallet.as_deref().and_then(|name| ctx.wallets().ok()?.get(name)) {
-            Some(wallet) => with_records(wallet.as_ref(), row, outside.get(wallet.name()), network),
-            None => Ok(pending_value(row, network)),
-        });
-    let rows = rows.collect::<Result<_, _>>()?;
-    super::shared::with_labels(&ctx, Value::Arr(rows)).await
+    let mut rows = Vec::new();
+    for request in requests {
+        let Some(wallet) = wallet_of(&ctx, &request) else {
+            rows.push(pending_row(request, network));
+            continue;
+        };
+        let mut row = with_records(wallet.as_ref(), request, outside.get(wallet.name()), network)?;
+        shared::name_recipients(wallet.as_ref(), &mut row.payments).await?;
+        rows.push(row);
+    }
+    Ok(rows)
+}
+
+fn wallet_of(ctx: &Ctx, request: &ApprovalRequest) -> Option<Arc<dyn WalletHandle>> {
+    ctx.wallets().ok()?.get(request.wallet.as_deref()?)
 }
 
 /// A request, and what the wallet's own records add to it. With `outside`, that includes a review.
@@ -145,21 +217,25 @@ fn with_records(
     row: ApprovalRequest,
     outside: Option<&OutsideLedger>,
     network: Network,
-) -> RpcResult {
+) -> Result<Request, RpcError> {
     let known = wallet.approval_context(&row.approval.id);
     let replaces = replacements::of_request(wallet, &row, known.may_pay_twice, network);
     let reviewed = outside.and_then(|_| replacements::requested(&row));
     let (mut payments, fee) = (row.approval.payments.clone(), row.approval.fee);
-    let answers = (!known.answers.is_empty()).then(|| Value::arr(known.answers.into_iter().map(answer_value)));
-    let out = with_earlier_answers(pending_value(row, network).with_opt("replaces", replaces), known.earlier_answers);
-    let out = out.with_opt("comment", known.comment).with_opt("answers", answers);
-    let out = out.with_opt("obstacle", known.obstacle.map(obstacle_value));
+    let out = Request {
+        replaces,
+        earlier_answers: known.earlier_answers.into_iter().map(earlier_answer).collect(),
+        comment: known.comment,
+        answers: known.answers.into_iter().map(answer_row).collect(),
+        obstacle: known.obstacle,
+        ..pending_row(row, network)
+    };
     let Some((tx, outside)) = reviewed.zip(outside) else { return Ok(out) };
     let total = payments.iter().map(|paid| paid.amount).chain(fee).try_fold(Amount::ZERO, Amount::checked_add);
     payments.retain(|paid| wallet.successor_owning(&paid.script).is_none());
     let unusual =
         select::query(wallet, |ledger| unusual::describe(ledger, outside, &tx, &payments, &BTreeMap::new(), network))?;
-    Ok(out.with_opt("user", known.user).with_opt("total", total).with("unusual", unusual))
+    Ok(Request { user: known.user, total, unusual: Some(unusual), ..out })
 }
 
 /// The IDs of the recent payment requests that have ended, with their wallets.
@@ -174,74 +250,77 @@ async fn ended(ctx: &Ctx) -> BTreeSet<(String, Option<String>)> {
 }
 
 /// Applies the operator's answer to a request to join a wallet, or to a request of a covered wallet.
-async fn answer(ctx: &Ctx, given: &str, rejection: Option<&str>) -> RpcResult {
+async fn answer(ctx: &Ctx, given: &str, rejection: Option<&str>) -> Result<Answered, Explained> {
     let listed = pending(ctx).unwrap_or_default().into_iter().map(|row| (row.approval.id, row.wallet));
     let (id, name) = match prefix::resolve(given, listed)? {
         Some(found) => found,
         // An open request that was answered before is in neither list, and needs its full ID.
         None => prefix::resolve(given, ended(ctx).await)?.unwrap_or_else(|| (given.to_owned(), None)),
     };
-    let answered = |warnings: &[String]| {
-        Ok(with_warnings(Value::obj().with("id", id.as_str()).with("approved", rejection.is_none()), warnings))
-    };
+    let answered = Answered { id: id.clone(), approved: rejection.is_none(), ..Answered::default() };
     if ctx.wallets()?.answer_join(&id, rejection)? {
-        return answered(&[]);
+        return Ok(answered);
     }
-    let mut unknown = RpcError::invalid_address_or_key(NO_SUCH_REQUEST).because(Reason::UnknownRequest);
+    let mut unknown = Explained::new(RpcError::invalid_address_or_key(NO_SUCH_REQUEST), Reason::UnknownRequest);
     for wallet in covered(ctx)?.iter().filter(|wallet| name.as_ref().is_none_or(|name| name == wallet.name())) {
-        match wallet.answer_approval(&id, rejection).await {
+        match wallet.answer_approval(&id, rejection).await.map_err(Explained::from) {
             // A wallet that knows how the request has ended has the better message.
-            Err(error) if error.code == unknown.code => {
-                if error.reason() != Some(Reason::UnknownRequest) {
-                    unknown = error;
+            Err(failed) if failed.error.code == unknown.error.code => {
+                if failed.reason() != Some(Reason::UnknownRequest) {
+                    unknown = failed;
                 }
             }
-            Ok(warnings) if !warnings.is_empty() && rejection.is_none() => {
-                let is_open = wallet.approval_requests()?.iter().any(|row| row.approval.id == id);
-                return answered(&warnings).map(|out: Value| out.with_opt("asked_again", is_open.then_some(true)));
+            result => {
+                let warnings = result?;
+                let asked_again = answered.approved
+                    && !warnings.is_empty()
+                    && wallet.approval_requests()?.iter().any(|row| row.approval.id == id);
+                return Ok(Answered { warnings, asked_again, ..answered });
             }
-            result => return answered(&result?),
         }
     }
     Err(unknown)
 }
 
-fn pending_value(request: ApprovalRequest, network: Network) -> Value {
+fn pending_row(request: ApprovalRequest, network: Network) -> Request {
     let ApprovalRequest { approval: row, wallet, kind, change } = request;
-    let out = Value::obj().with_opt("wallet", wallet).with("id", row.id).with("kind", kind.as_str());
-    let out = out.with("member", row.member).with("coordinator", row.coordinator);
-    let signer = row.signer.and_then(|script| address_of(&script, network));
-    let out = out.with_opt("txid", row.txid).with_opt("message", row.text).with_opt("address", signer);
-    let out = with_transaction(with_members(out, change), &row.transaction);
-    out.with("payments", payments_value(&row.payments, network))
-        .with("change", row.change)
-        .with("fee", or_null(row.fee))
-        .with("agreed", Value::arr(row.agreed))
-        .with("rule", row.rule)
-        .with("asked", row.asked)
-        .with("expires", row.expires)
-}
-
-fn with_members(out: Value, change: Option<MemberChange>) -> Value {
-    let Some(change) = change else { return out };
-    out.with("joins", Value::arr(change.joins))
-        .with("leaves", Value::arr(change.leaves))
-        .with("members", Value::arr(change.members))
-        .with("threshold", change.threshold)
-        .with_opt("old_threshold", change.old_threshold)
+    let (hex, sighash) = transaction(&row.transaction);
+    Request {
+        wallet,
+        id: row.id,
+        kind: kind.as_str().to_owned(),
+        member: row.member,
+        coordinator: row.coordinator,
+        txid: row.txid.map(|txid| txid.to_string()),
+        message: row.text,
+        address: row.signer.and_then(|script| address_text(&script, network)),
+        joins: change.as_ref().map(|change| change.joins.clone()),
+        leaves: change.as_ref().map(|change| change.leaves.clone()),
+        members: change.as_ref().map(|change| change.members.clone()),
+        threshold: change.as_ref().map(|change| change.threshold),
+        old_threshold: change.and_then(|change| change.old_threshold),
+        hex,
+        sighash,
+        payments: replacements::payment_rows(&row.payments, network),
+        change: row.change,
+        fee: row.fee,
+        agreed: row.agreed,
+        rule: row.rule,
+        asked: row.asked,
+        expires: row.expires,
+        ..Request::default()
+    }
 }
 
 /// The transaction that waits, and the sighash types that are neither DEFAULT nor ALL: those make it a PSBT.
-fn with_transaction(out: Value, transaction: &[u8]) -> Value {
-    if transaction.is_empty() {
-        return out;
-    }
-    let Ok(psbt) = Psbt::deserialize(transaction) else { return out.with("hex", transaction.to_lower_hex_string()) };
+fn transaction(bytes: &[u8]) -> (Option<String>, Option<Vec<Sighash>>) {
+    let Ok(psbt) = Psbt::deserialize(bytes) else {
+        return ((!bytes.is_empty()).then(|| bytes.to_lower_hex_string()), None);
+    };
     let odd = psbt.inputs.iter().enumerate().filter_map(|(input, described)| {
-        let kind = described.sighash_type?.to_string().replace("SIGHASH_", "");
-        Some(Value::obj().with("input", input).with("type", kind))
+        Some(Sighash { input, kind: described.sighash_type?.to_string().replace("SIGHASH_", "") })
     });
-    out.with("hex", serialize_hex(&psbt.unsigned_tx)).with("sighash", Value::arr(odd))
+    (Some(serialize_hex(&psbt.unsigned_tx)), Some(odd.collect()))
 }
 
 /// A request as it is announced outside RPC: the wallet's name, and the row of `listpendingapprovals`.
@@ -251,14 +330,14 @@ pub fn announced(wallet: &str, row: PendingApproval, network: Network) -> String
 
 /// The same for a request with its subject.
 pub fn announced_request(request: ApprovalRequest, network: Network) -> String {
-    pending_value(request, network).compact()
+    Value::of(&pending_row(request, network)).compact()
 }
 
-async fn approvesigning(ctx: Ctx, args: Args) -> RpcResult {
+async fn approvesigning(ctx: Ctx, args: Args) -> Result<Answered, Explained> {
     answer(&ctx, args.str(0)?, None).await
 }
 
-async fn rejectsigning(ctx: Ctx, args: Args) -> RpcResult {
+async fn rejectsigning(ctx: Ctx, args: Args) -> Result<Answered, Explained> {
     answer(&ctx, args.str(0)?, Some(args.opt_str(1)?.unwrap_or_default())).await
 }
 
@@ -269,7 +348,7 @@ fn count_of(args: &Args, index: usize, name: &str, default: u64) -> Result<u64, 
     }
 }
 
-/// The "count" and "skip" of [`PAGE`].
+/// The "count" and "skip" of a list.
 fn page(args: &Args) -> Result<(u64, u64), RpcError> {
     let count = count_of(args, 0, "count", DEFAULT_ENTRIES)?;
     if count > MAX_ENTRIES {
@@ -278,16 +357,22 @@ fn page(args: &Args) -> Result<(u64, u64), RpcError> {
     Ok((count, count_of(args, 1, "skip", 0)?))
 }
 
-async fn listpaymentrequests(ctx: Ctx, args: Args) -> RpcResult {
-    courses(&ctx, &args, false).await
+async fn listpaymentrequests(ctx: Ctx, args: Args) -> Result<Vec<PaymentRequest>, RpcError> {
+    let (records, network) = (records(&ctx, &args, false).await?, ctx.wallets()?.network());
+    Ok(records.into_iter().map(|(wallet, record)| payment_row(wallet, record, network)).collect())
 }
 
-async fn listchangerequests(ctx: Ctx, args: Args) -> RpcResult {
-    courses(&ctx, &args, true).await
+async fn listchangerequests(ctx: Ctx, args: Args) -> Result<Vec<ChangeRequest>, RpcError> {
+    Ok(records(&ctx, &args, true)
+        .await?
+        .into_iter()
+        .map(|(wallet, record)| change_row(wallet, record.course))
+        .collect())
 }
 
-async fn courses(ctx: &Ctx, args: &Args, of_changes: bool) -> RpcResult {
-    let ((count, skip), network) = (page(args)?, ctx.wallets()?.network());
+/// One page of the covered wallets' requests, each with its wallet's name.
+async fn records(ctx: &Ctx, args: &Args, of_changes: bool) -> Result<Vec<(String, PaymentRecord)>, RpcError> {
+    let (count, skip) = page(args)?;
     let mut wallets = covered(ctx)?;
     // The order of loading differs between members.
     wallets.sort_by(|one, other| one.name().cmp(other.name()));
@@ -299,88 +384,87 @@ async fn courses(ctx: &Ctx, args: &Args, of_changes: bool) -> RpcResult {
         } else {
             wallet.payment_records(latest, 0).await?
         };
-        rows.extend(courses.into_iter().map(|course| (wallet.name(), course)));
+        rows.extend(courses.into_iter().map(|course| (wallet.name().to_owned(), course)));
     }
     rows.sort_by_key(|(_, record)| record.course.asked);
     let number = |number: u64| usize::try_from(number).unwrap_or(usize::MAX);
-    let shown = rows.into_iter().rev().skip(number(skip)).take(number(count)).rev();
-    Ok(Value::arr(shown.map(|(wallet, course)| course_value(wallet, course, network))))
+    Ok(rows.into_iter().rev().skip(number(skip)).take(number(count)).rev().collect())
 }
 
-fn answer_value(answer: RequestAnswer) -> Value {
-    let out = Value::obj().with("member", answer.member).with("approved", answer.rejection.is_none());
-    out.with_opt("user", answer.user).with_opt("reason", answer.rejection).with("time", answer.time)
+fn answer_row(RequestAnswer { member, user, time, rejection }: RequestAnswer) -> Answer {
+    Answer { member, approved: rejection.is_none(), user, reason: rejection, time }
 }
 
-pub(super) fn obstacle_value(obstacle: Obstacle) -> Value {
-    let out = Value::obj().with("type", obstacle.kind.as_str()).with("members", Value::arr(obstacle.members));
-    out.with("message", obstacle.message)
+fn earlier_answer(earlier: backend::EarlierAnswer) -> EarlierAnswer {
+    EarlierAnswer { answer: answer_row(earlier.answer), request: earlier.request }
 }
 
-fn with_earlier_answers(out: Value, earlier: Vec<EarlierAnswer>) -> Value {
-    let row = |earlier: EarlierAnswer| answer_value(earlier.answer).with("request", earlier.request);
-    out.with_opt("earlier_answers", (!earlier.is_empty()).then(|| Value::arr(earlier.into_iter().map(row))))
-}
-
-fn course_value(wallet: &str, record: PaymentRecord, network: Network) -> Value {
+fn payment_row(wallet: String, record: PaymentRecord, network: Network) -> PaymentRequest {
     let PaymentRecord { course, comment, earlier_answers, outcome, versions, obstacle } = record;
-    let version = |version: PaymentVersion| {
-        let out = Value::obj().with("txid", version.txid).with("effect", replacements::effect_name(version.effect));
-        out.with("status", version.status.as_str())
+    let version = |version: PaymentVersion| SignedVersion {
+        txid: version.txid.to_string(),
+        effect: replacements::shown_effect(version.effect),
+        status: version.status.as_str().to_owned(),
     };
-    let out = Value::obj().with("wallet", wallet).with("id", course.id).with("coordinator", course.coordinator);
-    let out = match course.txid {
-        Some(txid) => out
-            .with_opt("user", course.user)
-            .with_opt("comment", comment)
-            .with("txid", txid)
-            .with("payments", payments_value(&course.payments, network))
-            .with("fee", or_null(course.fee))
-            .with("answers", Value::arr(course.answers.into_iter().map(answer_value))),
-        None => {
-            let (threshold, members) = course.quorum.unzip();
-            out.with("kind", course.kind.as_str())
-                .with_opt("threshold", threshold)
-                .with_opt("members", members.map(Value::arr))
-        }
-    };
-    with_earlier_answers(out, earlier_answers)
-        .with("state", course.state.as_str())
-        .with_opt("outcome", outcome.map(PaymentOutcome::as_str))
-        .with_opt("versions", outcome.map(|_| Value::arr(versions.into_iter().map(version))))
-        .with_opt("reason", course.reason)
-        .with("waiting_for", Value::arr(course.waiting_for))
-        .with_opt("obstacle", obstacle.map(obstacle_value))
-        .with("asked", course.asked)
-        .with("expires", course.expires)
-        .with_opt("ended", course.ended)
+    PaymentRequest {
+        wallet,
+        id: course.id,
+        coordinator: course.coordinator,
+        user: course.user,
+        comment,
+        txid: course.txid.map(|txid| txid.to_string()).unwrap_or_default(),
+        payments: replacements::payment_rows(&course.payments, network),
+        fee: course.fee,
+        answers: course.answers.into_iter().map(answer_row).collect(),
+        earlier_answers: earlier_answers.into_iter().map(earlier_answer).collect(),
+        state: course.state.as_str().to_owned(),
+        outcome: outcome.map(|outcome| outcome.as_str().to_owned()),
+        versions: outcome.map(|_| versions.into_iter().map(version).collect()),
+        reason: course.reason,
+        waiting_for: course.waiting_for,
+        obstacle,
+        asked: course.asked,
+        expires: course.expires,
+        ended: course.ended,
+    }
 }
 
-async fn getauditlog(ctx: Ctx, args: Args) -> RpcResult {
+fn change_row(wallet: String, course: RequestCourse) -> ChangeRequest {
+    let RequestCourse { id, kind, coordinator, state, reason, quorum, waiting_for, asked, expires, ended, .. } = course;
+    let (kind, state, (threshold, members)) = (kind.as_str().to_owned(), state.as_str().to_owned(), quorum.unzip());
+    ChangeRequest {
+        wallet,
+        id,
+        coordinator,
+        kind,
+        threshold,
+        members,
+        state,
+        reason,
+        waiting_for,
+        asked,
+        expires,
+        ended,
+    }
+}
+
+async fn getauditlog(ctx: Ctx, args: Args) -> Result<Vec<AuditEntry>, RpcError> {
     let (count, skip) = page(&args)?;
-    let entries = select::wallet(&ctx)?.audit_log(count, skip).await?;
-    Ok(Value::arr(entries.into_iter().map(audit::value)))
+    Ok(select::wallet(&ctx)?.audit_log(count, skip).await?.into_iter().map(audit::row).collect())
 }
 
-async fn verifyauditlog(ctx: Ctx, _args: Args) -> RpcResult {
-    let check = select::wallet(&ctx)?.verify_audit_log().await?;
-    let out = Value::obj().with("valid", check.error.is_none()).with("entries", check.entries);
-    Ok(out.with("head", check.head).with("signature", check.signature).with_opt("error", check.error))
+async fn verifyauditlog(ctx: Ctx, _args: Args) -> Result<AuditCheck, RpcError> {
+    let backend::AuditCheck { entries, head, signature, error } = select::wallet(&ctx)?.verify_audit_log().await?;
+    Ok(AuditCheck { valid: error.is_none(), entries, head, signature, error })
 }
 
-async fn listblame(ctx: Ctx, args: Args) -> RpcResult {
+async fn listblame(ctx: Ctx, args: Args) -> Result<Vec<Accusation>, RpcError> {
     let (count, skip) = page(&args)?;
-    let shown = |blame: Blame| {
-        Value::obj()
-            .with("peerid", blame.peerid)
-            .with("kind", blame.kind)
-            .with("session", blame.session)
-            .with("time", blame.time)
-            .with("reason", blame.reason)
-            .with("evidence", Value::arr(blame.evidence))
-            .with("banned", blame.banned)
+    let row = |blame| {
+        let Blame { peerid, kind, session, time, reason, evidence, banned } = blame;
+        Accusation { peerid, kind, session, time, reason, evidence, banned }
     };
-    Ok(Value::arr(select::wallet(&ctx)?.blames(count, skip)?.into_iter().map(shown)))
+    Ok(select::wallet(&ctx)?.blames(count, skip)?.into_iter().map(row).collect())
 }
 
 #[cfg(test)]
@@ -395,7 +479,7 @@ mod tests {
     fn the_help_of_a_list_names_its_limits() {
         let limits = format!("default={DEFAULT_ENTRIES}) How many entries to return, at most {MAX_ENTRIES}.");
         for name in ["getauditlog", "listblame"] {
-            let method = METHODS.iter().find(|method| method.name == name).unwrap();
+            let method = METHODS.iter().find(|declared| declared.method.name == name).unwrap().method;
             assert!(method.help().contains(&limits), "{name}");
         }
     }
@@ -408,10 +492,10 @@ mod tests {
         let mut psbt = Psbt::from_unsigned_tx(tx).unwrap();
         psbt.inputs[1].sighash_type = Some(PsbtSighashType::from_u32(0x82));
         psbt.inputs[2].sighash_type = Some(PsbtSighashType::from_u32(3));
-        let shown = with_transaction(Value::obj(), &psbt.serialize()).compact();
-        let types = "[{\"input\":1,\"type\":\"NONE|ANYONECANPAY\"},{\"input\":2,\"type\":\"SINGLE\"}]";
-        assert_eq!(shown, format!("{{\"hex\":\"{hex}\",\"sighash\":{types}}}"));
-        assert_eq!(with_transaction(Value::obj(), &[1, 2]).compact(), "{\"hex\":\"0102\"}");
-        assert_eq!(with_transaction(Value::obj(), &[]).compact(), "{}");
+        let types =
+            [(1, "NONE|ANYONECANPAY"), (2, "SINGLE")].map(|(input, kind)| Sighash { input, kind: kind.to_owned() });
+        assert_eq!(transaction(&psbt.serialize()), (Some(hex), Some(types.to_vec())));
+        assert_eq!(transaction(&[1, 2]), (Some("0102".to_owned()), None));
+        assert_eq!(transaction(&[]), (None, None));
     }
 }

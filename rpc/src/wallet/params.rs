@@ -7,9 +7,11 @@ use bitcoin::hex::FromHex;
 use bitcoin::script::{Instruction, PushBytesBuf};
 use bitcoin::transaction::Version;
 use bitcoin::{Address, Amount, Network, OutPoint, Script, ScriptBuf, Sequence, Transaction, Txid, absolute};
+use keyless_api::shape::{Field, Shape};
 
 use crate::amount;
 use crate::args;
+pub(super) use crate::args::check_options;
 use crate::error::{RpcError, code};
 use crate::json::Value;
 
@@ -79,30 +81,27 @@ pub(super) fn address_of(script: &Script, network: Network) -> Option<Address> {
     Address::from_script(script, network).ok()
 }
 
+pub(super) fn address_text(script: &Script, network: Network) -> Option<String> {
+    address_of(script, network).map(|address| address.to_string())
+}
+
 // ---------------------------------------------------------------------------------------------------------------------
 // Options objects
 
 /// The JSON type a member of an options object must have; `None` lets any through.
 pub(super) type MemberType = Option<&'static str>;
 
-/// Core's `RPCTypeCheckObj` with nulls allowed and strangers refused. `known` is in alphabetical order, as Core's map.
-pub(super) fn check_options(options: &Value, known: &[(&str, MemberType)]) -> Result<()> {
-    for (name, expected) in known {
-        let member = options.member(name);
-        if let Some(expected) = expected
-            && !member.is_null()
-            && member.type_name() != *expected
-        {
-            let given = member.type_name();
-            let text = format!("JSON value of type {given} for field {name} is not of expected type {expected}");
-            return Err(RpcError::type_error(text));
-        }
-    }
-    let stranger = options.as_obj().unwrap_or_default().iter().find(|(key, _)| !known.iter().any(|(k, _)| k == key));
-    match stranger {
-        Some((key, _)) => Err(RpcError::type_error(format!("Unexpected key {key}"))),
-        None => Ok(()),
-    }
+/// [`check_options`] for the fields of a type of `keyless-api`.
+pub(super) fn check_fields(object: &Value, shape: Shape) -> Result<()> {
+    let expected = |field: &Field| match field.shape {
+        Shape::Text => Some("string"),
+        Shape::Number => Some("number"),
+        Shape::Bool => Some("bool"),
+        Shape::List(_) => Some("array"),
+        Shape::Object(_) => Some("object"),
+        _ => None,
+    };
+    check_options(object, &Vec::from_iter(shape.members().iter().map(|field| (field.name, expected(field)))))
 }
 
 /// Core's `RPCTypeCheckObj` for members that must be there.

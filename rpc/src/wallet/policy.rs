@@ -7,6 +7,8 @@ use std::collections::BTreeSet;
 
 use bitcoin::Network;
 use bitcoin::psbt::Psbt;
+use keyless_api::number::Decimal;
+use keyless_api::policy::{self as shown, Decision, LimitUse, LimitWorth, PolicyInfo, Scheduled};
 use tss_wallet::MemberId;
 use tss_wallet::policy::{
     Action, ApprovalRules, Conditions, CrossScheme, Destination, DestinationError, FullPolicy, Hours, Limit,
@@ -16,52 +18,77 @@ use tss_wallet::policy::{
 use crate::amount;
 use crate::args::{self, Args};
 use crate::backend::Ctx;
+use crate::declaration::prelude::*;
 use crate::error::RpcError;
 use crate::json::{self, DocumentError, Value};
-use crate::local;
-use crate::table::{Arg, Kind, Method, RpcResult};
 
-use super::backend::{Payment, PolicyStatus, Result, WalletHandle};
-use super::manage::with_warnings;
-use super::params::{address_of, check_options, optional, require_members};
-use super::{psbt, select, signing};
+use super::backend::{PolicyStatus, Result, WalletHandle};
+use super::params::{check_fields, optional, require_members};
+use super::{psbt, replacements, select, signing};
 
 const SCHEDULED: &str = "This change loosens the policy, so it waits for loosening_delay. Only what \"policy\" shows is in \
     force until then. To withdraw the rest, run cancelpolicychange";
 
-pub(super) const METHODS: &[Method] = &[
-    Method::ours(
-        "getsigningpolicy",
-        &[],
+pub(super) const METHODS: &[Declaration] = &[
+    own("getsigningpolicy", Viewer, Quick, answer!(getsigningpolicy)).about(&[
         "Shows the policy that decides what this member signs for the wallet.",
-        local!(getsigningpolicy),
-    ),
-    Method::ours(
-        "setsigningpolicy",
-        &[Arg::req("policy", Kind::Obj).unchecked().either().oneline("policy")],
-        "Sets the policy that decides what this member signs for the wallet.",
-        local!(setsigningpolicy),
-    ),
-    Method::ours(
-        "testsigningpolicy",
-        &[Arg::req("psbt", Kind::Str), Arg::opt("coordinator", Kind::Str).text()],
-        "Shows what this member's policy would decide about a PSBT, and why.",
-        local!(testsigningpolicy),
-    ),
+        "On regtest, a wallet starts with a policy that signs everything below a fee cap. On other networks it \
+             starts with none, and this member signs nothing.",
+    ]),
+    own("setsigningpolicy", Administrator, Quick, answer!(setsigningpolicy))
+        .about(&[
+            "Sets the policy that decides what this member signs for the wallet.",
+            "The new policy replaces the old one entirely. It applies to this member only; the others have their \
+             own.",
+            "A \"sign\" rule with recipients matches if there is a payment and each goes to one of them. A \"refuse\" \
+             rule matches if any payment does. An \"ask\" rule matches if every payment does, or if any does and a \
+             later rule would sign.",
+            "A rule with recipients allows no fee above the payments' total, and one with max_amount none above that \
+             amount. Both allow a fee of up to 0.001 BTC.",
+            "The other members are told of a loosening. If the policy in force has loosening_delay, the loosening is \
+             only scheduled. Any other policy that is set meanwhile cancels it.",
+        ])
+        .params(params![
+            req(
+                "policy",
+                Kind::Obj,
+                "The policy: an object, or a string with the text of a JSON file. The text may start with a byte \
+                 order mark, and a syntax error in it is reported with its line and column. A duplicate key is \
+                 refused in both forms."
+            )
+            .unchecked()
+            .either()
+            .oneline("policy")
+            .contents(shown::Policy::SHAPE),
+        ])
+        .examples(&[
+            r#"[{"rules":[{"name":"small","action":"sign","max_amount":0.01},{"name":"large","action":"ask"}]}]"#,
+        ]),
+    own("testsigningpolicy", Viewer, Quick, answer!(testsigningpolicy))
+        .about(&[
+            "Shows what this member's policy would decide about a PSBT, and why.",
+            "Nothing is signed or recorded, and no other member is asked.",
+        ])
+        .params(params![
+            req("psbt", Kind::Str, "The PSBT, in base64."),
+            opt("coordinator", Kind::Str, "The name or peer ID of the member that would send the request.")
+                .text()
+                .default("this node"),
+        ])
+        .examples(&[r#"["<psbt>"]"#]),
 ];
 
-async fn getsigningpolicy(ctx: Ctx, _args: Args) -> RpcResult {
+async fn getsigningpolicy(ctx: Ctx, _args: Args) -> Result<PolicyInfo> {
     let wallet = select::wallet(&ctx)?;
-    info_value(wallet.as_ref())
+    info(wallet.as_ref())
 }
 
-async fn setsigningpolicy(ctx: Ctx, args: Args) -> RpcResult {
+async fn setsigningpolicy(ctx: Ctx, args: Args) -> Result<PolicyInfo> {
     let wallet = select::wallet(&ctx)?;
     let policy = given_policy(&ctx, wallet.as_ref(), &args).await?;
     wallet.change_policy(policy).await?;
-    let info = info_value(wallet.as_ref())?;
-    let warnings = Vec::from_iter(info.find("scheduled").map(|_| SCHEDULED.to_owned()));
-    Ok(with_warnings(info, &warnings))
+    let info = info(wallet.as_ref())?;
+    Ok(PolicyInfo { warnings: Vec::from_iter(info.scheduled.as_ref().map(|_| SCHEDULED.to_owned())), ..info })
 }
 
 /// The valid policy in the first argument.
@@ -77,7 +104,7 @@ pub(super) async fn given_policy(ctx: &Ctx, wallet: &dyn WalletHandle, args: &Ar
     derived.map_err(|_| RpcError::internal("the call was interrupted"))?
 }
 
-async fn testsigningpolicy(ctx: Ctx, args: Args) -> RpcResult {
+async fn testsigningpolicy(ctx: Ctx, args: Args) -> Result<Decision> {
     let wallet = select::synced(&ctx).await?;
     let network = ctx.wallets()?.network();
     let text = args.str(0)?;
@@ -87,61 +114,60 @@ async fn testsigningpolicy(ctx: Ctx, args: Args) -> RpcResult {
     };
     let coordinator = args.opt_str(1)?.map(|member| wallet.member_of(&select::member(&ctx, member)?)).transpose()?;
     let (answer, approvers) = wallet.test_policy_with_approvals(psbt, coordinator).await?;
-    let approvers =
-        (!approvers.is_empty()).then(|| Value::arr(approvers.iter().map(|member| wallet.peerid_of(member))));
-    let out = Value::obj().with("decision", answer.decision).with_opt("rule", answer.rule);
-    let out = out.with_opt("reason", answer.reason).with_opt("approvals", approvers).with_opt("txid", answer.txid);
-    let out = out.with("payments", payments_value(&answer.payments, network)).with("change", answer.change);
-    Ok(out.with_opt("fee", answer.fee))
+    Ok(Decision {
+        decision: answer.decision,
+        rule: answer.rule,
+        reason: answer.reason,
+        approvals: approvers.iter().map(|member| wallet.peerid_of(member)).collect(),
+        txid: answer.txid.map(|txid| txid.to_string()),
+        payments: replacements::payment_rows(&answer.payments, network),
+        change: answer.change,
+        fee: answer.fee,
+    })
 }
 
-/// To whom how much.
-pub(super) fn payments_value(payments: &[Payment], network: Network) -> Value {
-    Value::arr(payments.iter().map(|payment| {
-        let out = Value::obj().with_opt("address", address_of(&payment.script, network));
-        out.with("scriptPubKey", payment.script.to_hex_string()).with("amount", payment.amount)
-    }))
-}
-
-/// The result of `getsigningpolicy`.
-pub(super) fn info_value(wallet: &dyn WalletHandle) -> RpcResult {
+pub(super) fn info(wallet: &dyn WalletHandle) -> Result<PolicyInfo> {
     let (delay, status) = (wallet.policy_delay()?, wallet.policy_status()?);
     let (info, peerid_of) = (&status.info, |member: &MemberId| wallet.peerid_of(member));
     let in_force =
         info.policy.clone().map(|policy| FullPolicy::new(policy, status.restrictions.clone(), delay.seconds));
     let scheduled = delay.scheduled.zip(in_force.as_ref()).map(|((effective, next), in_force)| {
-        wallet.loosenings(in_force, &next).map(|loosens| {
-            let out = Value::obj().with("effective", effective).with("loosens", Value::arr(loosens));
-            out.with("policy", write(&next, &peerid_of))
+        wallet.loosenings(in_force, &next).map(|loosens| Scheduled {
+            effective,
+            loosens,
+            policy: write(&next, &peerid_of),
         })
     });
     let worth = (0..info.members).map_while(|compromised| {
-        let factor = rounded_up(limit_ratio(info.members, info.threshold, compromised)?);
-        Some(Value::obj().with("compromised", compromised).with("factor", factor))
+        let (numerator, denominator) = limit_ratio(info.members, info.threshold, compromised)?;
+        // It is an upper bound, so it is never rounded down.
+        let factor = Decimal((numerator * 1_000).div_ceil(denominator).into());
+        Some(LimitWorth { compromised: compromised.into(), factor })
     });
-    Ok(Value::obj()
-        .with("version", info.version)
-        .with("policy", or_null(in_force.map(|in_force| write(&in_force, &peerid_of))))
-        .with("limits_worth", Value::arr(worth))
-        .with_opt("limits_used", limits_used(&status))
-        .with_opt("scheduled", scheduled.transpose()?))
+    Ok(PolicyInfo {
+        version: info.version,
+        limits_worth: worth.collect(),
+        limits_used: info.policy.as_ref().map(|policy| limits_used(policy, &status)).unwrap_or_default(),
+        scheduled: scheduled.transpose()?,
+        policy: in_force.map(|in_force| write(&in_force, &peerid_of)),
+        warnings: Vec::new(),
+    })
 }
 
-/// A fraction with at most three decimals. It is an upper bound, so it is never rounded down.
-fn rounded_up((numerator, denominator): (u32, u32)) -> Value {
-    Value::Num((f64::from((numerator * 1_000).div_ceil(denominator)) / 1_000.0).to_string())
-}
-
-/// Every limit with its use: those at the top level, then those of the rules. `None` if there is no limit.
-fn limits_used(status: &PolicyStatus) -> Option<Value> {
-    let policy = status.info.policy.as_ref()?;
+/// Every limit with its use: those at the top level, then those of the rules.
+fn limits_used(policy: &Policy, status: &PolicyStatus) -> Vec<LimitUse> {
     let of_rules = policy.rules.iter().filter_map(|rule| Some((Some(&rule.name), rule.conditions.limit.as_ref()?)));
     let rows = policy.limits.iter().map(|limit| (None, limit)).chain(of_rules).filter_map(|(rule, limit)| {
-        let used = *status.used.get(&limit.window_seconds)?;
-        let remaining = limit.amount.checked_sub(used).unwrap_or_default();
-        Some(limit_value(limit).with_opt("rule", rule).with("used", used).with("remaining", remaining))
+        let (amount, seconds, used) = (limit.amount, limit.window_seconds, *status.used.get(&limit.window_seconds)?);
+        Some(LimitUse {
+            amount,
+            seconds,
+            rule: rule.cloned(),
+            used,
+            remaining: amount.checked_sub(used).unwrap_or_default(),
+        })
     });
-    Some(rows.collect::<Vec<_>>()).filter(|rows| !rows.is_empty()).map(Value::arr)
+    rows.collect()
 }
 
 // ---------------------------------------------------------------------------------------------------------------------
@@ -229,22 +255,7 @@ fn check_lengths(policy: &Value) -> Result<()> {
 
 fn read(value: &Value, network: Network, member_of: &dyn Fn(&str) -> Result<MemberId>) -> Result<Draft> {
     args::obj_of(value)?;
-    let known = [
-        ("any_sighash", Some("bool")),
-        ("cross_scheme", Some("bool")),
-        ("distinct_approver", Some("bool")),
-        ("limits", Some("array")),
-        ("loosening_delay", Some("number")),
-        ("max_fee", None),
-        ("max_feerate", None),
-        ("max_tip_age", Some("number")),
-        ("messages", Some("bool")),
-        ("resign", Some("bool")),
-        ("rules", Some("array")),
-        ("test_acceptance", Some("bool")),
-        ("unknown_prevouts", Some("bool")),
-    ];
-    check_options(value, &known)?;
+    check_fields(value, shown::Policy::SHAPE)?;
     check_lengths(value)?;
     let strict = Policy::strict();
     let policy = Policy {
@@ -297,7 +308,7 @@ fn at(list: &str, number: usize, error: RpcError) -> RpcError {
 
 fn limit(value: &Value) -> Result<Limit> {
     args::obj_of(value)?;
-    check_options(value, &[("amount", None), (SECONDS, Some("number"))])?;
+    check_fields(value, shown::Limit::SHAPE)?;
     require_members(value, &[(SECONDS, "number")])?;
     let amount = amount::from_value(value.member("amount"))?;
     Ok(Limit { amount, window_seconds: args::int_of(value.member(SECONDS))? })
@@ -322,20 +333,10 @@ fn approvers(rule: &Value, member_of: &dyn Fn(&str) -> Result<MemberId>) -> Resu
 /// Reads a rule without its recipients and approvals.
 fn rule(value: &Value, member_of: &dyn Fn(&str) -> Result<MemberId>) -> Result<Rule> {
     args::obj_of(value)?;
-    let known = [
-        ("action", Some("string")),
-        ("approvals", Some("array")),
-        ("coordinators", Some("array")),
-        ("hours", Some("string")),
-        ("limit", Some("object")),
-        ("max_amount", None),
-        ("name", Some("string")),
-        ("recipients", Some("array")),
-    ];
-    check_options(value, &known)?;
+    check_fields(value, shown::Rule::SHAPE)?;
     require_members(value, &[("name", "string"), ("action", "string")])?;
     // A value that a script failed to fill in must not make a rule that fits everything.
-    if let Some((name, _)) = known.iter().find(|(name, _)| matches!(given(value, name), Some(None))) {
+    if let Some((name, _)) = args::obj_of(value)?.iter().find(|(_, member)| member.is_null()) {
         return Err(RpcError::invalid_parameter(format!("Invalid {name}: null. Leave out what is no condition")));
     }
     let action = match args::str_of(value.member("action"))? {
@@ -376,17 +377,8 @@ fn hours(value: &Value) -> Result<Hours> {
 // ---------------------------------------------------------------------------------------------------------------------
 // Writing
 
-fn or_null(value: Option<impl Into<Value>>) -> Value {
-    value.map_or(Value::Null, Into::into)
-}
-
-/// `12.345` from sat/kvB.
-fn sat_vb(rate: u64) -> Value {
-    Value::Num(format!("{}.{:03}", rate / 1_000, rate % 1_000))
-}
-
-fn limit_value(limit: &Limit) -> Value {
-    Value::obj().with("amount", limit.amount).with(SECONDS, limit.window_seconds)
+fn shown_limit(limit: &Limit) -> shown::Limit {
+    shown::Limit { amount: limit.amount, seconds: limit.window_seconds }
 }
 
 /// A policy as `getsigningpolicy` shows it, in one line.
@@ -405,48 +397,41 @@ pub fn restricted_policy_text(
 
 /// [`policy_text`] with restrictions and the loosening delay.
 pub fn full_policy_text(policy: &FullPolicy, peerid_of: &dyn Fn(&MemberId) -> String) -> String {
-    write(policy, peerid_of).compact()
+    Value::of(&write(policy, peerid_of)).compact()
 }
 
-/// Restrictions appear only when they are in use, so that a member of an earlier release accepts any other policy.
-fn write(full: &FullPolicy, peerid_of: &dyn Fn(&MemberId) -> String) -> Value {
+fn write(full: &FullPolicy, peerid_of: &dyn Fn(&MemberId) -> String) -> shown::Policy {
     let (policy, Restrictions { approvals, cross_scheme }) = (&full.policy, &full.restrictions);
-    let rule = |rule: &Rule| {
-        let approvers = approvals.approvers.get(&rule.name).map(|list| Value::arr(list.iter().map(peerid_of)));
-        rule_value(rule, peerid_of).with_opt("approvals", approvers)
-    };
-    Value::obj()
-        .with("max_fee", or_null(policy.max_fee))
-        .with("max_feerate", policy.max_fee_rate_sat_kvb.map_or(Value::Null, sat_vb))
-        .with("limits", Value::arr(policy.limits.iter().map(limit_value)))
-        .with("any_sighash", policy.any_sighash)
-        .with("unknown_prevouts", policy.unknown_prevouts)
-        .with("test_acceptance", policy.test_acceptance)
-        .with("resign", policy.resign)
-        .with("messages", policy.messages)
-        .with("max_tip_age", or_null(policy.max_tip_age_seconds))
-        .with_opt("cross_scheme", (*cross_scheme == CrossScheme::Refused).then_some(false))
-        .with_opt("distinct_approver", approvals.distinct_approver.then_some(true))
-        .with_opt("loosening_delay", Some(full.loosening_delay_seconds).filter(|seconds| *seconds > 0))
-        .with("rules", Value::arr(policy.rules.iter().map(rule)))
-}
-
-fn rule_value(rule: &Rule, peerid_of: &dyn Fn(&MemberId) -> String) -> Value {
-    let Conditions { max_amount, recipients, coordinators, hours, limit } = &rule.conditions;
-    let action = match rule.action {
-        Action::Sign => "sign",
-        Action::Ask => "ask",
-        Action::Refuse => "refuse",
-    };
     let clock = |minute: u16| format!("{:02}:{:02}", minute / 60, minute % 60);
-    Value::obj()
-        .with("name", &rule.name)
-        .with("action", action)
-        .with_opt("max_amount", *max_amount)
-        .with_opt("recipients", recipients.as_ref().map(|list| Value::arr(list.iter().map(|to| &to.text))))
-        .with_opt("coordinators", coordinators.as_ref().map(|list| Value::arr(list.iter().map(peerid_of))))
-        .with_opt("hours", hours.map(|hours| format!("{}-{}", clock(hours.from_minute), clock(hours.to_minute))))
-        .with_opt("limit", limit.as_ref().map(limit_value))
+    let rule = |Rule { name, conditions, action }: &Rule| shown::Rule {
+        name: name.clone(),
+        action: String::from(match action {
+            Action::Sign => "sign",
+            Action::Ask => "ask",
+            Action::Refuse => "refuse",
+        }),
+        max_amount: conditions.max_amount,
+        recipients: conditions.recipients.as_ref().map(|list| list.iter().map(|to| to.text.clone()).collect()),
+        coordinators: conditions.coordinators.as_ref().map(|list| list.iter().map(peerid_of).collect()),
+        hours: conditions.hours.map(|hours| format!("{}-{}", clock(hours.from_minute), clock(hours.to_minute))),
+        limit: conditions.limit.as_ref().map(shown_limit),
+        approvals: approvals.approvers.get(name).into_iter().flatten().map(peerid_of).collect(),
+    };
+    shown::Policy {
+        max_fee: policy.max_fee,
+        max_feerate: policy.max_fee_rate_sat_kvb.map(Decimal),
+        limits: policy.limits.iter().map(shown_limit).collect(),
+        any_sighash: policy.any_sighash,
+        unknown_prevouts: policy.unknown_prevouts,
+        test_acceptance: policy.test_acceptance,
+        resign: policy.resign,
+        messages: policy.messages,
+        max_tip_age: policy.max_tip_age_seconds,
+        cross_scheme: (*cross_scheme == CrossScheme::Refused).then_some(false),
+        distinct_approver: approvals.distinct_approver,
+        loosening_delay: Some(full.loosening_delay_seconds).filter(|seconds| *seconds > 0),
+        rules: policy.rules.iter().map(rule).collect(),
+    }
 }
 
 #[cfg(test)]

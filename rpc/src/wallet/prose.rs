@@ -1,64 +1,50 @@
-//! Puts members' names into the messages of a call: its error, and the result fields that hold sentences.
+//! Puts members' names into the messages of a call: its error, its `warnings`, and the result's fields of type `Prose`.
 //!
-//! Everything else keeps peer IDs. That includes the audit log, whose hashes cover its text.
+//! Everything else keeps peer IDs.
 
-use crate::json::Value;
-use crate::table::RpcResult;
+use keyless_api::shape::{Shape, flatten};
 
 use super::backend::Wallets;
+use crate::declaration::Declaration;
+use crate::error::Explained;
+use crate::json::Value;
 
-/// The fields of a method's result that hold sentences, at any depth. Any method may also have `warnings`.
-fn prose_fields(method: &str) -> &'static [&'static str] {
-    match method {
-        "getquoruminfo" => &["refuses", "message", "cause", "next_step"],
-        "listsigningsessions" => &["error", "message"],
-        "listpaymentrequests" | "listchangerequests" => &["reason", "message"],
-        "listblame" | "testsigningpolicy" | "verifysharebackup" => &["reason"],
-        "comparesigningpolicy" | "getsigningpolicy" | "setsigningpolicy" => &["loosens"],
-        "listpendingapprovals" => &["message", "rule"],
-        _ => &[],
-    }
-}
+type Describe<'a> = &'a dyn Fn(&str) -> String;
 
-pub(crate) fn with_names(wallets: &dyn Wallets, method: &str, outcome: RpcResult) -> RpcResult {
+pub(crate) fn with_names(wallets: &dyn Wallets, declared: &Declaration, outcome: &mut Result<Value, Explained>) {
     let describe = |text: &str| wallets.describe_members(text);
-    let mut result = outcome.map_err(|error| error.reworded(describe(&error.message)))?;
-    rewrite_result(&mut result, method, &describe);
-    Ok(result)
+    match outcome {
+        Ok(result) => rewrite_result(result, declared, &describe),
+        Err(Explained { error, .. }) => error.message = describe(&error.message),
+    }
 }
 
-fn rewrite_result(result: &mut Value, method: &str, describe: &dyn Fn(&str) -> String) {
+fn rewrite_result(result: &mut Value, declared: &Declaration, describe: Describe<'_>) {
     if let Value::Obj(members) = result {
-        members.iter_mut().filter(|(key, _)| key == "warnings").for_each(|(_, value)| rewrite_text(value, describe));
+        let warnings = members.iter_mut().filter(|(key, _)| key == "warnings");
+        warnings.for_each(|(_, value)| rewrite(value, Shape::Prose, describe));
     }
-    let fields = prose_fields(method);
-    if !fields.is_empty() {
-        rewrite_fields(result, fields, describe);
+    if let Some([only]) = declared.results.filter(|_| declared.method.new) {
+        rewrite(result, only.shape, describe);
     }
 }
 
-fn rewrite_fields(value: &mut Value, fields: &[&str], describe: &dyn Fn(&str) -> String) {
+fn rewrite(value: &mut Value, shape: Shape, describe: Describe<'_>) {
     // Beside an address, `message` is the text to be signed, which the operator must see exactly.
     let is_signed = value.find("address").is_some();
-    match value {
-        Value::Arr(items) => items.iter_mut().for_each(|item| rewrite_fields(item, fields, describe)),
-        Value::Obj(members) if !is_signed => {
+    match (value, shape) {
+        (Value::Str(text), Shape::Prose) => *text = describe(text),
+        (Value::Arr(items), Shape::Prose) => items.iter_mut().for_each(|item| rewrite(item, shape, describe)),
+        (Value::Arr(items), Shape::List([row])) => items.iter_mut().for_each(|item| rewrite(item, row.shape, describe)),
+        (Value::Obj(members), Shape::Object(fields)) if !is_signed => {
+            let fields = flatten(fields);
             for (key, member) in members {
-                if fields.contains(&key.as_str()) {
-                    rewrite_text(member, describe);
-                } else {
-                    rewrite_fields(member, fields, describe);
-                }
+                fields
+                    .iter()
+                    .filter(|field| field.name == key)
+                    .for_each(|field| rewrite(member, field.shape, describe));
             }
         }
-        _ => {}
-    }
-}
-
-fn rewrite_text(value: &mut Value, describe: &dyn Fn(&str) -> String) {
-    match value {
-        Value::Str(text) => *text = describe(text),
-        Value::Arr(items) => items.iter_mut().for_each(|item| rewrite_text(item, describe)),
         _ => {}
     }
 }
@@ -77,7 +63,9 @@ mod tests {
             ("getauditlog", r#"[{"reason":"ID"}]"#),
         ] {
             let mut result = Value::parse(&expected.replace("bob", "ID")).unwrap();
-            rewrite_result(&mut result, method, &|text| text.replace("ID", "bob"));
+            rewrite_result(&mut result, crate::methods::declaration(method).unwrap(), &|text| {
+                text.replace("ID", "bob")
+            });
             assert_eq!(result.compact(), expected);
         }
     }

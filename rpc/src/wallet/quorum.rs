@@ -2,36 +2,141 @@
 
 use std::collections::BTreeMap;
 
+use keyless_api::approvals::ObstacleOf;
+use keyless_api::members::{Added, Cosigner, Link, OwnInfo, PeerLink, Removed, SetupCode};
+use keyless_api::named;
+use keyless_api::number::Decimal;
+use keyless_api::quorum::{Aborted, BackupState, Key, Member, QuorumInfo, Session};
+
 use crate::args::Args;
 use crate::backend::Ctx;
+use crate::declaration::prelude::*;
 use crate::error::{Reason, RpcError, code};
-use crate::json::Value;
-use crate::table::RpcResult;
 
 use super::backend::{
-    Cosigner, CosignerLink, Health, MemberLabel, MemberState, QuorumInfo, QuorumMember, QuorumStatus, Result,
-    SetupRequest, ShareChange, SigningSession, Warning,
+    self, CosignerLink, MemberState, QuorumMember, Result, SetupRequest, ShareChange, SigningSession, ask,
 };
-use super::manage::with_warnings;
-use super::oversight::obstacle_value;
 use super::{fallback, prefix, select};
 
-pub(super) async fn getcosignerinfo(ctx: Ctx, _args: Args) -> RpcResult {
+pub(super) const METHODS: &[Declaration] = &[
+    own("getcosignerinfo", Viewer, Quick, answer!(getcosignerinfo)).about(&[
+        "Shows this node's identity and addresses as a co-signer.",
+        "Give the setup code to the other operators, and compare the fingerprint with them.",
+    ]),
+    own("setupcosigner", Administrator, Quick, answer!(setupcosigner))
+        .about(&[
+            "Names this node and opens its co-signer port, without a restart.",
+            "The settings are saved in settings.json. An argument that is absent or empty changes nothing, and the \
+             call can be repeated.",
+            "Once the port is open, new wallets belong to a quorum of nodes. Existing wallets with embedded \
+             co-signers keep working. The call fails if -devquorum is set.",
+        ])
+        .params(params![
+            opt("name", Kind::Str, "This node's name: up to 32 letters, digits, spaces and - _ . @ ' characters.")
+                .text(),
+            opt(
+                "bind",
+                Kind::Str,
+                "Where to listen, as in -cosignerbind. Port 0 picks a free port and keeps it. Without it, a closed \
+                 port is opened on 0.0.0.0 and the chain's co-signer port. An open port cannot be moved."
+            )
+            .text(),
+            opt(
+                "address",
+                Kind::Str,
+                "The host[:port] at which the others reach this node, if it is behind NAT. It comes first in the \
+                 setup code. The port defaults to the one on which the node listens."
+            )
+            .text(),
+        ])
+        .examples(&[r#"["alice"]"#, r#"["alice","0.0.0.0:8336","alice.example.org"]"#]),
+    own("decodesetupcode", Viewer, Quick, answer!(decodesetupcode))
+        .about(&[
+            "Shows what another member's setup code contains.",
+            "Like addcosigner, it refuses a code that is mistyped, truncated, for another network or this node's own. \
+             It does not check whether the name is free, and changes nothing.",
+        ])
+        .params(params![req("code", Kind::Str, "The setupcode from getcosignerinfo on the other member.").text(),])
+        .examples(&[r#"["<setupcode>"]"#]),
+    own("enumeratecosigners", Viewer, Quick, answer!(enumeratecosigners))
+        .about(&["Lists the co-signers on the allow-list, with their connection state and shared wallets."]),
+    own("addcosigner", Administrator, Quick, answer!(addcosigner))
+        .about(&[
+            "Adds a co-signer to the allow-list, or updates the name and addresses of a listed one.",
+            "This has the effect of -cosigner without a restart, and is saved in settings.json. Compare the \
+             fingerprint (getcosignerinfo) with the co-signer's operator first. To make it a member of an existing \
+             wallet, use resharequorum.",
+            "Two members cannot have the same name, whatever its letter case. A name from a setup code can be used in \
+             place of the peer ID in other calls.",
+        ])
+        .params(params![
+            req(
+                "cosigner",
+                Kind::Str,
+                "A setup code, \"peerid\", \"peerid@host[:port]\", \"peerid@multiaddr\" or \"multiaddr/p2p/peerid\"."
+            )
+            .text(),
+            opt(
+                "replace",
+                Kind::Bool,
+                "Let a new machine take the name of a lost co-signer. That one stays listed as \"name (old)\", and \
+                 gets the name back if the new one is removed."
+            )
+            .default("false"),
+        ])
+        .examples(&[r#"["<setupcode>"]"#, r#"["<peerid>@/ip4/192.0.2.7/tcp/8336"]"#]),
+    own("removecosigner", Administrator, Quick, answer!(removecosigner))
+        .about(&[
+            "Removes a co-signer from the allow-list and disconnects it.",
+            "It remains a member of its wallets until resharequorum removes it.",
+        ])
+        .params(params![req("peerid", Kind::Str, "The co-signer's peer ID or name.").text(),])
+        .examples(&[r#"["<peerid>"]"#]),
+    own("getquoruminfo", Viewer, Quick, answer!(getquoruminfo)).about(&[
+        "Shows the wallet's members, threshold, epoch, public keys and backup state.",
+        "The call fails for a wallet without keys. `keyless-cli -quorum` shows the members as a table.",
+    ]),
+    own("listsigningsessions", Viewer, Quick, answer!(listsigningsessions)).about(&[
+        "Lists the wallet's sessions in progress, their participants and whom they wait for.",
+        "Recent payments made with wait=false stay in the list after they end, with their txid or error. So do \
+             recent changes.",
+        "If the request path names no wallet, the list also has the sessions that create a wallet or deal a share \
+             to this node, and the changes of all wallets. If several wallets are loaded, it then has only those.",
+    ]),
+    own("abortsigningsession", Payer, Quick, answer!(abortsigningsession))
+        .about(&[
+            "Ends a session on this node.",
+            "If this member coordinates the session, the operation fails. Otherwise the other members are told that \
+             it has withdrawn, and they may continue without it.",
+        ])
+        .params(params![
+            req(
+                "id",
+                Kind::Str,
+                "A session ID that listsigningsessions shows for the same request path, or a unique prefix of at \
+                 least 4 digits."
+            )
+            .text(),
+        ])
+        .examples(&[r#"["<id>"]"#]),
+];
+
+async fn getcosignerinfo(ctx: Ctx, _args: Args) -> Result<OwnInfo> {
     let wallets = ctx.wallets()?;
     let (info, setup) = (wallets.cosigner_info()?, wallets.setup_state());
-    let name = wallets.member_label(&info.peerid).name;
-    Ok(Value::obj()
-        .with("peerid", info.peerid)
-        .with("fingerprint", info.fingerprint)
-        .with("addresses", Value::arr(info.addresses))
-        .with("protocolversion", info.protocol_version)
-        .with("network", info.network)
-        .with("name", or_null(name))
-        .with("setupcode", setup.code)
-        .with("listening", setup.listening))
+    Ok(OwnInfo {
+        name: wallets.member_label(&info.peerid).name,
+        peerid: info.peerid,
+        fingerprint: info.fingerprint,
+        addresses: info.addresses,
+        protocolversion: info.protocol_version,
+        network: info.network,
+        setupcode: setup.code,
+        listening: setup.listening,
+    })
 }
 
-pub(super) async fn setupcosigner(ctx: Ctx, args: Args) -> RpcResult {
+async fn setupcosigner(ctx: Ctx, args: Args) -> Result<OwnInfo> {
     let given = |index| {
         let text = args.opt_str(index)?.map(str::trim);
         Ok::<_, RpcError>(text.filter(|text| !text.is_empty()).map(str::to_owned))
@@ -41,28 +146,41 @@ pub(super) async fn setupcosigner(ctx: Ctx, args: Args) -> RpcResult {
     getcosignerinfo(ctx, args).await
 }
 
-pub(super) async fn decodesetupcode(ctx: Ctx, args: Args) -> RpcResult {
-    let code = ctx.wallets()?.decode_setup_code(args.str(0)?)?;
-    Ok(Value::obj()
-        .with("name", or_null(code.label.name))
-        .with("peerid", code.peerid)
-        .with("fingerprint", code.label.fingerprint)
-        .with("network", code.network)
-        .with("addresses", Value::arr(code.addresses)))
+async fn decodesetupcode(ctx: Ctx, args: Args) -> Result<SetupCode> {
+    let backend::DecodedSetupCode { peerid, label, network, addresses, .. } =
+        ctx.wallets()?.decode_setup_code(args.str(0)?)?;
+    Ok(SetupCode { name: label.name, peerid, fingerprint: label.fingerprint, network, addresses })
 }
 
-pub(super) async fn enumeratecosigners(ctx: Ctx, _args: Args) -> RpcResult {
+async fn enumeratecosigners(ctx: Ctx, _args: Args) -> Result<Vec<Cosigner>> {
     let wallets = ctx.wallets()?;
     let (known, links) = (wallets.cosigners().await?, wallets.cosigner_links().await?);
     let mut departures = wallets.departures();
-    Ok(Value::arr(known.into_iter().map(|cosigner| {
-        let name = wallets.member_label(&cosigner.peerid).name;
-        let left = departures.remove(&cosigner.peerid);
-        cosigner_value(cosigner, name, &links).with_opt("left", left)
-    })))
+    let row = |peer: backend::Cosigner| {
+        let link = links.get(&peer.peerid).filter(|_| peer.online);
+        Cosigner {
+            name: wallets.member_label(&peer.peerid).name,
+            fingerprint: peer.fingerprint,
+            addresses: peer.addresses,
+            online: peer.online,
+            latency_ms: peer.latency_us.map(Decimal),
+            version: peer.version,
+            blocks: peer.blocks,
+            suspended: peer.suspended,
+            banned: peer.banned,
+            wallets: peer.wallets,
+            software_version: link.and_then(|link| link.software_version.clone()),
+            link: link.map(own_link),
+            peer_links: link.and_then(|link| Some(link.peer_links.as_ref()?.iter().map(peer_link).collect())),
+            missing_links: link.map(|_| missing_links(&peer.peerid, &links)),
+            left: departures.remove(&peer.peerid).unwrap_or_default(),
+            peerid: peer.peerid,
+        }
+    };
+    Ok(known.into_iter().map(row).collect())
 }
 
-pub(super) async fn addcosigner(ctx: Ctx, args: Args) -> RpcResult {
+async fn addcosigner(ctx: Ctx, args: Args) -> Result<Added> {
     let (wallets, cosigner) = (ctx.wallets()?, args.str(0)?);
     let (peerid, warnings) = if args.opt_bool(1)?.unwrap_or(false) {
         wallets.replace_cosigner(cosigner).await?
@@ -70,49 +188,20 @@ pub(super) async fn addcosigner(ctx: Ctx, args: Args) -> RpcResult {
         wallets.add_cosigner(cosigner).await?
     };
     let label = wallets.member_label(&peerid);
-    Ok(with_warnings(labelled(peerid, label), &warnings))
+    Ok(Added { peerid, name: label.name, fingerprint: label.fingerprint, warnings })
 }
 
-pub(super) async fn removecosigner(ctx: Ctx, args: Args) -> RpcResult {
+async fn removecosigner(ctx: Ctx, args: Args) -> Result<Removed> {
     let (peerid, warnings) = ctx.wallets()?.remove_cosigner(&select::member(&ctx, args.str(0)?)?).await?;
-    Ok(with_warnings(Value::obj().with("peerid", peerid), &warnings))
+    Ok(Removed { peerid, warnings })
 }
 
-fn labelled(peerid: String, label: MemberLabel) -> Value {
-    Value::obj().with("peerid", peerid).with("name", or_null(label.name)).with("fingerprint", label.fingerprint)
+fn own_link(&CosignerLink { route, ref relay, round_trip_us, send_rate, receive_rate, .. }: &CosignerLink) -> Link {
+    Link { route: route.to_owned(), via: relay.clone(), round_trip_ms: Decimal(round_trip_us), send_rate, receive_rate }
 }
 
-fn cosigner_value(cosigner: Cosigner, name: Option<String>, links: &BTreeMap<String, CosignerLink>) -> Value {
-    let link = links.get(&cosigner.peerid).filter(|_| cosigner.online);
-    let missing = link.map(|_| Value::arr(missing_links(&cosigner.peerid, links)));
-    labelled(cosigner.peerid, MemberLabel { name, fingerprint: cosigner.fingerprint })
-        .with("addresses", Value::arr(cosigner.addresses))
-        .with("online", cosigner.online)
-        .with("latency_ms", cosigner.latency_us.map_or(Value::Null, milliseconds))
-        .with("version", or_null(cosigner.version))
-        .with("blocks", or_null(cosigner.blocks))
-        .with("suspended", cosigner.suspended)
-        .with("banned", cosigner.banned)
-        .with("wallets", Value::arr(cosigner.wallets))
-        .with_opt("software_version", link.and_then(|link| link.software_version.clone()))
-        .with_opt("link", link.map(link_value))
-        .with_opt("peer_links", link.and_then(|link| link.peer_links.as_ref()).map(peer_links_value))
-        .with_opt("missing_links", missing)
-}
-
-fn link_value(link: &CosignerLink) -> Value {
-    Value::obj()
-        .with("type", link.route)
-        .with_opt("via", link.relay.clone())
-        .with("round_trip_ms", milliseconds(link.round_trip_us))
-        .with("send_rate", or_null(link.send_rate))
-        .with("receive_rate", or_null(link.receive_rate))
-}
-
-fn peer_links_value(links: &BTreeMap<String, u64>) -> Value {
-    Value::arr(links.iter().map(|(peerid, round_trip_us)| {
-        Value::obj().with("peerid", peerid.clone()).with("round_trip_ms", milliseconds(*round_trip_us))
-    }))
+fn peer_link((peerid, round_trip_us): (&String, &u64)) -> PeerLink {
+    PeerLink { peerid: peerid.clone(), round_trip_ms: Decimal(*round_trip_us) }
 }
 
 /// The other connected co-signers to which this one has no link, by the report of either end.
@@ -124,102 +213,60 @@ fn missing_links(peerid: &str, links: &BTreeMap<String, CosignerLink>) -> Vec<St
     links.keys().filter(|other| *other != peerid && (lacks(peerid, other) || lacks(other, peerid))).cloned().collect()
 }
 
-fn or_null(value: Option<impl Into<Value>>) -> Value {
-    value.map_or(Value::Null, Into::into)
-}
-
-/// `0.412` from 412 microseconds.
-fn milliseconds(microseconds: u64) -> Value {
-    Value::Num(format!("{}.{:03}", microseconds / 1_000, microseconds % 1_000))
-}
-
-pub(super) async fn getquoruminfo(ctx: Ctx, _args: Args) -> RpcResult {
-    let wallet = select::wallet(&ctx)?;
-    match wallet.quorum().await? {
-        Some(quorum) => {
-            let status = wallet.quorum_status().await?;
-            let health = wallet.health().await?;
-            let wallets = ctx.wallets()?;
-            let info =
-                quorum_value(wallet.name(), quorum, &status, health.as_ref(), |peerid| wallets.member_label(peerid));
-            let info = info.with_opt("refuses", wallet.refuses().await?);
-            let info = info.with_opt("allows_old_ecdsa", wallet.allows_old_ecdsa().await?);
-            let imported = select::query(wallet.as_ref(), |ledger| ledger.imported_key_descriptors())?;
-            let info = info.with_opt("imported_keys", (!imported.is_empty()).then(|| Value::arr(imported)));
-            let info = info
-                .with_opt("fallback", fallback::describe(wallet.as_ref()))
-                .with_opt("successor", wallet.successor());
-            let backup = wallet.backup_status().await?;
-            let info = info
-                .with_opt("last_backup_epoch", backup.as_ref().map(|backup| or_null(backup.last_epoch)))
-                .with_opt("backup_outdated", backup.map(|backup| backup.warning.is_some()));
-            let paper = wallet.paper_status().await?;
-            let info = info
-                .with_opt("paper_epoch", paper.map(|paper| paper.epoch))
-                .with_opt("paper_outdated", paper.map(|paper| paper.is_outdated));
-            let warnings = wallet.warnings().await?;
-            let messages: Vec<String> = warnings.iter().map(|warning| warning.message.clone()).collect();
-            let details = Value::arr(warnings.into_iter().map(warning_value));
-            Ok(with_warnings(info.with("warning_details", details), &messages))
-        }
-        None => Err(RpcError::wallet("Error: this wallet has no quorum")),
-    }
-}
-
-fn warning_value(warning: Warning) -> Value {
-    Value::obj()
-        .with("type", warning.kind.as_str())
-        .with("message", warning.message)
-        .with("members", Value::arr(warning.members))
-        .with_opt("reported_by", warning.reported_by)
-        .with_opt("reason", warning.reason)
-        .with_opt("id", warning.id)
-}
-
-fn quorum_value(
-    name: &str,
-    quorum: QuorumInfo,
-    status: &QuorumStatus,
-    health: Option<&Health>,
-    label: impl Fn(&str) -> MemberLabel,
-) -> Value {
+async fn getquoruminfo(ctx: Ctx, _args: Args) -> Result<QuorumInfo> {
+    let (wallet, wallets) = (select::wallet(&ctx)?, ctx.wallets()?);
+    let quorum = wallet.quorum().await?.ok_or_else(|| RpcError::wallet("Error: this wallet has no quorum"))?;
+    let (status, health) = (wallet.quorum_status().await?, wallet.health().await?);
+    let (paper, warnings) = (wallet.paper_status().await?, wallet.warnings().await?);
     let member = |member: QuorumMember| {
-        let refuses = status.unready.get(&member.peerid).cloned();
-        let epoch = if member.is_self { Some(quorum.epoch) } else { status.epochs.get(&member.peerid).copied() };
-        let label = label(&member.peerid);
-        let unready = health.and_then(|health| health.unready.get(&member.peerid));
-        let state = health.map(|_| unready.map_or(MemberState::Ready, |(state, _)| *state).as_str());
-        member_value(member, label)
-            .with("epoch", or_null(epoch))
-            .with_opt("refuses", refuses)
-            .with_opt("state", state)
-            .with_opt("cause", unready.map(|(_, cause)| cause))
+        let label = wallets.member_label(&member.peerid);
+        let unready = health.as_ref().and_then(|health| health.unready.get(&member.peerid));
+        Member {
+            name: label.name,
+            fingerprint: label.fingerprint,
+            index: member.index,
+            is_self: member.is_self,
+            share: member.has_share,
+            online: member.online,
+            blocks: member.blocks,
+            suspended: member.suspended,
+            suspended_by: member.suspended_by,
+            lastseen: member.last_seen,
+            epoch: if member.is_self { Some(quorum.epoch) } else { status.epochs.get(&member.peerid).copied() },
+            refuses: status.unready.get(&member.peerid).cloned(),
+            state: health.as_ref().map(|_| named(unready.map_or(MemberState::Ready, |(state, _)| *state).as_str())),
+            cause: unready.map(|(_, cause)| cause.clone()),
+            peerid: member.peerid,
+        }
     };
-    Value::obj()
-        .with("wallet", name)
-        .with("epoch", quorum.epoch)
-        .with("threshold", quorum.threshold)
-        .with("fingerprint", quorum.fingerprint)
-        .with_opt("health", health.map(Health::to_value))
-        .with("members", Value::arr(quorum.members.into_iter().map(member)))
-        .with("ecdsa", Value::obj().with("xpub", quorum.ecdsa_xpub))
-        .with("schnorr", Value::obj().with("xpub", quorum.schnorr_xpub))
-        .with("devquorum", quorum.devquorum)
-        .with("behind", status.behind)
-        .with("removed", status.removed)
-        .with("backup_verified", status.backup_verified)
-}
-
-fn member_value(member: QuorumMember, label: MemberLabel) -> Value {
-    labelled(member.peerid, label)
-        .with("index", member.index)
-        .with("self", member.is_self)
-        .with("share", member.has_share)
-        .with("online", member.online)
-        .with("blocks", or_null(member.blocks))
-        .with("suspended", member.suspended)
-        .with("suspended_by", Value::arr(member.suspended_by))
-        .with("lastseen", or_null(member.last_seen))
+    let backup = |backup: backend::BackupStatus| BackupState {
+        last_backup_epoch: backup.last_epoch,
+        backup_outdated: backup.warning.is_some(),
+    };
+    Ok(QuorumInfo {
+        wallet: wallet.name().to_owned(),
+        epoch: quorum.epoch,
+        threshold: quorum.threshold,
+        fingerprint: quorum.fingerprint,
+        health: health.as_ref().map(backend::Health::shown),
+        members: quorum.members.into_iter().map(member).collect(),
+        ecdsa: Key { xpub: quorum.ecdsa_xpub },
+        schnorr: Key { xpub: quorum.schnorr_xpub },
+        devquorum: quorum.devquorum,
+        behind: status.behind,
+        removed: status.removed,
+        backup_verified: status.backup_verified,
+        refuses: wallet.refuses().await?,
+        allows_old_ecdsa: wallet.allows_old_ecdsa().await?,
+        imported_keys: select::query(wallet.as_ref(), |ledger| ledger.imported_key_descriptors())?,
+        fallback: fallback::describe(wallet.as_ref()),
+        successor: wallet.successor(),
+        backup: wallet.backup_status().await?.map(backup),
+        paper_epoch: paper.map(|paper| paper.epoch),
+        paper_outdated: paper.map(|paper| paper.is_outdated),
+        warnings: warnings.iter().map(|warning| warning.message.clone()).collect(),
+        warning_details: warnings.into_iter().map(backend::Warning::shown).collect(),
+    })
 }
 
 /// The sessions and the changes of shares that a request's path covers.
@@ -239,27 +286,28 @@ fn sessions(ctx: &Ctx) -> Result<(Vec<SigningSession>, Vec<ShareChange>)> {
     Ok((sessions, changes))
 }
 
-pub(super) async fn listsigningsessions(ctx: Ctx, _args: Args) -> RpcResult {
+async fn listsigningsessions(ctx: Ctx, _args: Args) -> Result<Vec<Session>> {
     let (sessions, changes) = sessions(&ctx)?;
-    let wallet = select::wallet(&ctx).ok();
-    let value_with_code = |session: SigningSession| {
-        let failed_in = wallet.as_ref().filter(|_| session.error.is_some());
-        let code = failed_in.and_then(|wallet| wallet.payment_error_code(&session.id));
-        let reason = failed_in.and_then(|wallet| wallet.payment_error_reason(&session.id));
-        let obstacle = wallet.as_ref().and_then(|wallet| wallet.session_obstacle(&session.id));
-        let out = session_value(session).with_opt("obstacle", obstacle.map(obstacle_value));
-        out.with_opt("error_code", code).with_opt("error_reason", reason.map(Reason::name))
-    };
-    let wallets = ctx.wallets()?;
-    let change_value = |change: ShareChange| {
-        let reason = wallets.share_change_error_reason(&change.session.id).map(Reason::name);
-        let row = session_value(change.session).with_opt("error_reason", reason);
-        with_warnings(row.with("wallet", change.wallet), &change.warnings)
-    };
-    Ok(Value::arr(sessions.into_iter().map(value_with_code).chain(changes.into_iter().map(change_value))))
+    let (wallet, wallets) = (select::wallet(&ctx).ok(), ctx.wallets()?);
+    let name = |reason: Reason| reason.name().to_owned();
+    let mut rows = Vec::from_iter(sessions.into_iter().map(session_row));
+    if let Some(wallet) = wallet.as_deref() {
+        for row in &mut rows {
+            row.obstacle = ask(wallet, ObstacleOf(row.id.clone())).await.unwrap_or_default();
+            if row.error.is_some() {
+                row.error_code = wallet.payment_error_code(&row.id).map(i64::from);
+                row.error_reason = wallet.payment_error_reason(&row.id).map(name);
+            }
+        }
+    }
+    rows.extend(changes.into_iter().map(|ShareChange { session, wallet, warnings }| {
+        let error_reason = wallets.share_change_error_reason(&session.id).map(name);
+        Session { error_reason, wallet: Some(wallet), warnings, ..session_row(session) }
+    }));
+    Ok(rows)
 }
 
-pub(super) async fn abortsigningsession(ctx: Ctx, args: Args) -> RpcResult {
+async fn abortsigningsession(ctx: Ctx, args: Args) -> Result<Aborted> {
     let (given, wallets) = (args.str(0)?, ctx.wallets()?);
     let (sessions, changes) = sessions(&ctx).unwrap_or_default();
     let listed = sessions.iter().chain(changes.iter().map(|change| &change.session));
@@ -275,63 +323,11 @@ pub(super) async fn abortsigningsession(ctx: Ctx, args: Args) -> RpcResult {
             "No signing session {id} is under way (listsigningsessions). To stop another member's payment, call that member, or reject the request"
         )));
     }
-    Ok(Value::obj().with("id", id).with("aborted", true))
+    Ok(Aborted { id, aborted: true })
 }
 
-fn session_value(session: SigningSession) -> Value {
-    Value::obj()
-        .with("id", session.id)
-        .with("kind", session.kind)
-        .with("state", session.state)
-        .with("coordinator", session.coordinator)
-        .with("signers", Value::arr(session.signers))
-        .with("txid", or_null(session.txid))
-        .with("started", session.started)
-        .with("expires", session.expires)
-        .with("waiting_for", Value::arr(session.waiting_for))
-        .with_opt("error", session.error)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn reporting(peers: &[&str]) -> CosignerLink {
-        let peer_links = Some(peers.iter().map(|peer| ((*peer).to_owned(), 1_500)).collect());
-        CosignerLink { route: "direct", peer_links, ..CosignerLink::default() }
-    }
-
-    #[test]
-    fn a_link_is_missing_if_either_end_reports_so() {
-        let links = [
-            ("a", reporting(&["b", "old"])),
-            ("b", reporting(&["a"])),
-            ("old", CosignerLink::default()),
-            ("older", CosignerLink::default()),
-        ];
-        let links = BTreeMap::from(links.map(|(peer, link)| (peer.to_owned(), link)));
-        assert_eq!(missing_links("a", &links), ["older"]);
-        assert_eq!(missing_links("b", &links), ["old", "older"]);
-        assert_eq!(missing_links("old", &links), ["b"]);
-    }
-
-    #[test]
-    fn a_connected_cosigner_shows_its_link() {
-        let link = CosignerLink {
-            software_version: Some("0.2.0".to_owned()),
-            route: "relayed",
-            relay: Some("b".to_owned()),
-            round_trip_us: 80_250,
-            send_rate: Some(125_000),
-            ..reporting(&["b"])
-        };
-        let cosigner = Cosigner { peerid: "a".to_owned(), online: true, ..Cosigner::default() };
-        let text = cosigner_value(cosigner, None, &BTreeMap::from([("a".to_owned(), link)])).compact();
-        let expected = concat!(
-            r#""software_version":"0.2.0","link":{"type":"relayed","via":"b","round_trip_ms":80.250,"#,
-            r#""send_rate":125000,"receive_rate":null},"peer_links":[{"peerid":"b","round_trip_ms":1.500}],"#,
-            r#""missing_links":[]}"#,
-        );
-        assert!(text.ends_with(expected), "{text}");
-    }
+fn session_row(session: SigningSession) -> Session {
+    let SigningSession { id, kind, state, coordinator, signers, txid, started, expires, waiting_for, error } = session;
+    let txid = txid.map(|txid| txid.to_string());
+    Session { id, kind, state, coordinator, signers, txid, started, expires, waiting_for, error, ..Session::default() }
 }

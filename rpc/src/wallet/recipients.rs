@@ -21,34 +21,41 @@ use std::collections::BTreeMap;
 
 use bitcoin::address::NetworkUnchecked;
 use bitcoin::{Address, Amount, Network};
+use keyless_api::payments::{self as shown, Choice, Question, RecipientList, Recipients};
 
 use self::amounts::{Figure, Unit};
 use self::columns::{Entry, Table};
 use crate::args::{self, Args};
 use crate::backend::Ctx;
+use crate::declaration::prelude::*;
 use crate::error::RpcError;
-use crate::json::Value;
-use crate::local;
-use crate::table::{Arg, Kind, Method, RpcResult};
 
 use super::params;
 
 /// About as many outputs as fit in a standard transaction.
 const MAX_RECIPIENTS: usize = 2_000;
 
-pub(super) const METHODS: &[Method] = &[Method::ours(
-    "decoderecipients",
-    &[
-        Arg::req("text", Kind::Str).text(),
-        Arg::opt("options", Kind::NamedObj).oneline("options").inner(&[
-            Arg::opt("unit", Kind::Str),
-            Arg::opt("decimal_mark", Kind::Str),
-            Arg::opt("assume_unit", Kind::Bool),
+pub(super) const METHODS: &[Declaration] = &[own("decoderecipients", Viewer, Quick, answer!(decoderecipients))
+    .about(&[
+        "Reads recipients and amounts from CSV text, typed lines or bitcoin: links.",
+        "Each line has an address or a bitcoin: link, an amount and optionally a label, separated by commas, \
+             semicolons or tabs. A header allows any order and further columns. An amount may name its unit, BTC or \
+             sats, and may have a decimal point or comma.",
+        "If an amount has two readings, the result has a question and no recipients. Call again with the answer.",
+        "A Total row must equal the sum of the payments.",
+    ])
+    .params(params![
+        req("text", Kind::Str, "The list, with at most 2000 recipients.").text(),
+        OPTIONS.oneline("options").inner(params![
+            opt("unit", Kind::Str, "\"btc\" or \"sat\", for amounts whose unit the text does not name.")
+                .default("\"btc\" if one of them has a fraction, and none stands beside a possible currency"),
+            opt("decimal_mark", Kind::Str, "\"point\" or \"comma\", for amounts such as 1,250.")
+                .default("that of the other amounts"),
+            opt("assume_unit", Kind::Bool, "If false, unit has no default: a missing unit is always a question.")
+                .default("true"),
         ]),
-    ],
-    "Reads recipients and amounts from CSV text, typed lines or bitcoin: links.",
-    local!(decoderecipients),
-)];
+    ])
+    .examples(&[r#"["<address>;0,015"]"#, r#"["<address>;50000",{"unit":"sat"}]"#])];
 
 #[derive(Debug, PartialEq, Eq)]
 struct Recipient {
@@ -217,12 +224,8 @@ fn read(text: &str, network: Network, options: Options) -> Result<List, Problem>
     Ok(List { recipients, skipped, assumes_btc, warnings })
 }
 
-async fn decoderecipients(ctx: Ctx, args: Args) -> RpcResult {
+async fn decoderecipients(ctx: Ctx, args: Args) -> Result<Recipients, RpcError> {
     let (text, options) = (args.str(0)?, args.get(1));
-    params::check_options(
-        options,
-        &[("assume_unit", Some("bool")), ("decimal_mark", Some("string")), ("unit", Some("string"))],
-    )?;
     let unknown_unit = || RpcError::invalid_parameter("Invalid unit, must be \"btc\" or \"sat\"");
     let unit = options.member("unit").as_str().map(|name| Unit::named(name).ok_or_else(unknown_unit)).transpose()?;
     let mark = match options.member("decimal_mark").as_str() {
@@ -235,22 +238,19 @@ async fn decoderecipients(ctx: Ctx, args: Args) -> RpcResult {
     let is_one_line = !text.trim().contains(['\n', '\r']);
     let place = |line: usize| if is_one_line { String::new() } else { format!(" on line {line}") };
     let question = |option: &str, text: String, answers: [(&str, String); 2]| {
-        let answers = answers.map(|(value, text)| Value::obj().with("value", value).with("text", text));
-        let question = Value::obj().with("option", option).with("text", text).with("answers", Value::arr(answers));
-        Ok(Value::obj().with("question", question))
+        let answers = answers.map(|(value, text)| Choice { value: value.to_owned(), text }).into();
+        Ok(Recipients::Unclear { question: Question { option: option.to_owned(), text, answers } })
     };
     match read(text, ctx.wallets()?.network(), Options { unit, mark, assume_unit }) {
         Ok(List { recipients, skipped, assumes_btc, warnings }) => {
             let total: Amount = recipients.iter().map(|recipient| recipient.amount).sum();
             let rows = recipients.into_iter().map(|Recipient { address, amount, texts }| {
-                let row = Value::obj().with("address", address).with("amount", amount);
-                row.with_opt("label", params::nonempty(Some(&texts.label)))
-                    .with_opt("name", params::nonempty(Some(&texts.name)))
-                    .with_opt("note", params::nonempty(Some(&texts.note)))
+                let [label, name, note] =
+                    [texts.label, texts.name, texts.note].map(|text| params::nonempty(Some(&text)));
+                shown::Recipient { address: address.to_string(), amount, label, name, note }
             });
-            let out = Value::obj().with("recipients", Value::arr(rows)).with("total", total);
-            let out = out.with("skipped", Value::arr(skipped)).with_opt("assumed_unit", assumes_btc.then_some("btc"));
-            Ok(out.with_opt("warnings", (!warnings.is_empty()).then(|| Value::arr(warnings))))
+            let assumed_unit = assumes_btc.then(|| "btc".to_owned());
+            Ok(Recipients::Clear(RecipientList { recipients: rows.collect(), total, skipped, assumed_unit, warnings }))
         }
         Err(Problem::Invalid { line, reason }) => {
             Err(RpcError::invalid_parameter(format!("Invalid recipient{}: {reason}.", place(line))))

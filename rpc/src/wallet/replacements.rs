@@ -5,12 +5,11 @@ use std::collections::BTreeSet;
 
 use bitcoin::consensus::deserialize;
 use bitcoin::{Amount, Network, Psbt, Transaction, TxOut, Txid};
+use keyless_api::payments::{self as shown, Output, Replaces};
 use tss_wallet::wallet::spend::replacement::{Effect, unsigned_txid};
 
-use crate::json::Value;
-
 use super::backend::{ApprovalRequest, Ledger, Payment, WalletHandle, WalletTx};
-use super::policy::payments_value;
+use super::params::address_text;
 use super::{entries, select};
 
 /// The wallet's transactions that spend a coin of an unsigned transaction, and have confirmed or still can.
@@ -51,12 +50,22 @@ fn effect(old: &[Payment], new: &[Payment]) -> Effect {
     Effect::of(old, new)
 }
 
-pub(super) const fn effect_name(effect: Effect) -> &'static str {
+pub(super) const fn shown_effect(effect: Effect) -> shown::Effect {
     match effect {
-        Effect::FeeBump => "feebump",
-        Effect::Cancellation => "cancellation",
-        Effect::Different => "different",
+        Effect::FeeBump => shown::Effect::FeeBump,
+        Effect::Cancellation => shown::Effect::Cancellation,
+        Effect::Different => shown::Effect::Different,
     }
+}
+
+pub(super) fn output_row(Payment { script, amount }: &Payment, network: Network) -> Output {
+    Output { address: address_text(script, network), script: script.to_hex_string(), amount: *amount }
+}
+
+pub(super) fn payment_rows(payments: &[Payment], network: Network) -> Vec<shown::Payment> {
+    Vec::from_iter(
+        payments.iter().map(|paid| shown::Payment { output: output_row(paid, network), ..Default::default() }),
+    )
 }
 
 /// The `replaces` field for a transaction with these payments and this fee. `None` if it replaces nothing.
@@ -67,7 +76,7 @@ pub(super) fn describe(
     fee: Option<Amount>,
     may_pay_twice: bool,
     network: Network,
-) -> Option<Value> {
+) -> Option<Replaces> {
     if originals.is_empty() {
         return None;
     }
@@ -78,14 +87,15 @@ pub(super) fn describe(
         entries::fee(old).filter(|_| is_own).map(|fee| fee.unsigned_abs())
     };
     let old_fee: Option<Amount> = originals.iter().map(fee_of).sum();
-    let out = Value::obj()
-        .with("txids", Value::arr(originals.iter().map(WalletTx::txid)))
-        .with("effect", effect_name(if may_pay_twice { Effect::Different } else { effect(&old_payments, payments) }))
-        .with_opt("may_pay_twice", may_pay_twice.then_some(true))
-        .with("confirmed", originals.iter().any(|old| old.confirmations > 0))
-        .with("payments", payments_value(&old_payments, network))
-        .with_opt("fee", old_fee);
-    Some(out.with_opt("extra_fee", fee.zip(old_fee).map(|(new, old)| entries::plus(new) - entries::plus(old))))
+    Some(Replaces {
+        txids: originals.iter().map(|old| old.txid().to_string()).collect(),
+        effect: shown_effect(if may_pay_twice { Effect::Different } else { effect(&old_payments, payments) }),
+        may_pay_twice,
+        confirmed: originals.iter().any(|old| old.confirmations > 0),
+        payments: old_payments.iter().map(|paid| output_row(paid, network)).collect(),
+        fee: old_fee,
+        extra_fee: fee.zip(old_fee).map(|(new, old)| entries::plus(new) - entries::plus(old)),
+    })
 }
 
 /// The transaction that a request is for, if any.
@@ -100,7 +110,7 @@ pub(super) fn of_request(
     request: &ApprovalRequest,
     may_pay_twice: bool,
     network: Network,
-) -> Option<Value> {
+) -> Option<Replaces> {
     let approval = &request.approval;
     let tx = requested(request)?;
     let describe = |ledger: &dyn Ledger| {

@@ -4,38 +4,58 @@
 
 use std::time::Duration;
 
+use keyless_api::shares::{Admission, Recovered};
 use tokio::time::{Instant, sleep};
 
 use super::backend::{Result, Wallets};
-use super::lifecycle::repair_value;
-use super::manage::with_warnings;
+use super::lifecycle::repaired;
 use super::select;
 use crate::args::{self, Args};
 use crate::backend::Ctx;
+use crate::declaration::prelude::*;
 use crate::error::RpcError;
 use crate::json::Value;
-use crate::local;
 use crate::recovery_line::Recovery;
-use crate::table::{Arg, Kind, Method, RpcResult};
 
-const FINGERPRINT: Arg = Arg::req("fingerprint", Kind::Str).text();
 /// How long the members of the lines get to connect. A repair leaves out those that do not, or says that it needs them.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 const CONNECT_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-pub(super) const METHODS: &[Method] = &[
-    Method::ours(
-        "replacemember",
-        &[Arg::req("member", Kind::Str).text(), Arg::req("code", Kind::Str).text(), FINGERPRINT],
-        "Suspends a member, and approves that a new machine takes its place.",
-        local!(replacemember),
-    ),
-    Method::ours(
-        "recovershare",
-        &[Arg::req("lines", Kind::Arr).oneline("[\"line\",...]"), FINGERPRINT],
-        "Takes the place of a member that the others have replaced with this node.",
-        local!(recovershare),
-    ),
+pub(super) const METHODS: &[Declaration] = &[
+    own("replacemember", Administrator, Quick, answer!(replacemember))
+        .about(&[
+            "Suspends a member, and approves that a new machine takes its place.",
+            "Call this on every member that stays. It adds the new machine as a co-signer, suspends the member that \
+             leaves, and approves the replacement in advance. Give each resulting line to the new machine's operator, \
+             for recovershare. The call may be repeated.",
+            "The approval lasts a day, or until the shares change. To take it back, use rejectsigning with its ID, \
+             and resumecosigner.",
+        ])
+        .params(params![
+            req("member", Kind::Str, "The peer ID or name of the member that leaves.").text(),
+            req("code", Kind::Str, "The new machine's setup code. Its name may be that of the member that leaves.")
+                .text(),
+            req(
+                "fingerprint",
+                Kind::Str,
+                "The new machine's fingerprint, as its operator reads it out in person or by voice."
+            )
+            .text(),
+        ])
+        .examples(&[r#"["carol","<code>","<fingerprint>"]"#]),
+    own("recovershare", Administrator, Waits, answer!(recovershare))
+        .about(&[
+            "Takes the place of a member that the others have replaced with this node.",
+            "Call this on the new machine, after setupcosigner. It adds the members of the lines as co-signers, waits \
+             for them to connect, and then acts as repairshare.",
+        ])
+        .params(params![
+            req("lines", Kind::Arr, "The line from replacemember of each member that stays.")
+                .oneline("[\"line\",...]")
+                .contents(STRINGS),
+            req("fingerprint", Kind::Str, "The wallet's fingerprint, as one of their operators reads it out.").text(),
+        ])
+        .examples(&[r#"[["<line1>","<line2>"],"<fingerprint>"]"#]),
 ];
 
 /// Letter case, spaces and hyphens do not matter.
@@ -44,7 +64,7 @@ fn is_same_fingerprint(one: &str, other: &str) -> bool {
     digits(one) == digits(other)
 }
 
-async fn replacemember(ctx: Ctx, args: Args) -> RpcResult {
+async fn replacemember(ctx: Ctx, args: Args) -> Result<Admission> {
     let (wallets, wallet) = (ctx.wallets()?, select::wallet(&ctx)?);
     let (lost, code) = (select::member(&ctx, args.str(0)?)?, args.str(1)?);
     let newcomer = wallets.decode_setup_code(code)?;
@@ -67,9 +87,15 @@ async fn replacemember(ctx: Ctx, args: Args) -> RpcResult {
     }
     warnings.extend(request.warning);
     let recovery = Recovery { wallet: wallet.name().to_owned(), fingerprint: quorum.fingerprint, lost };
-    let out = Value::obj().with("id", request.id).with("peerid", peerid).with("replaces", &recovery.lost);
-    let out = out.with("line", recovery.line(&wallets.setup_state().code));
-    Ok(with_warnings(out.with("wallet_fingerprint", recovery.fingerprint), &warnings))
+    let line = recovery.line(&wallets.setup_state().code);
+    Ok(Admission {
+        id: request.id,
+        peerid,
+        replaces: recovery.lost,
+        line,
+        wallet_fingerprint: recovery.fingerprint,
+        warnings,
+    })
 }
 
 /// The setup codes of the lines, and the place that all of them offer.
@@ -92,7 +118,7 @@ fn read_lines<'a>(wallets: &dyn Wallets, lines: &'a [Value]) -> Result<(Vec<&'a 
     Ok((codes, offered.ok_or_else(none)?))
 }
 
-async fn recovershare(ctx: Ctx, args: Args) -> RpcResult {
+async fn recovershare(ctx: Ctx, args: Args) -> Result<Recovered> {
     let wallets = ctx.wallets()?;
     let (codes, Recovery { wallet, fingerprint, lost }) = read_lines(&**wallets, args.arr(0)?)?;
     if !is_same_fingerprint(args.str(1)?, &fingerprint) {
@@ -112,5 +138,5 @@ async fn recovershare(ctx: Ctx, args: Args) -> RpcResult {
         sleep(CONNECT_POLL_INTERVAL).await;
     }
     let done = wallets.repair_share_of(&wallet, Some(&lost), &fingerprint).await?;
-    Ok(repair_value(Value::obj().with("wallet", wallet), done))
+    Ok(Recovered { wallet, repair: repaired(done) })
 }

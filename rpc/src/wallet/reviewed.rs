@@ -4,46 +4,68 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bitcoin::{OutPoint, Transaction, Txid};
+use keyless_api::payments::{self as shown, SpentCoin, Started};
 use tss_wallet::wallet::spend::review::{Conflict, Review, ReviewError};
 
 use crate::args::{self, Args};
 use crate::backend::Ctx;
+use crate::declaration::prelude::*;
 use crate::error::{Reason, RpcError};
-use crate::json::Value;
-use crate::local;
-use crate::table::{Arg, Kind, Method, RpcResult};
 
 use super::backend::{CoinState, FeeChoice, FeeRate, Ledger, Payment, Result, Reviewed, SendNote, WalletHandle};
 use super::books::memos::Memos;
-use super::policy::payments_value;
 use super::replacements::{self, Spenders};
 use super::{params, psbt, select, shared, signing, unusual};
 
-pub(super) const METHODS: &[Method] = &[
-    Method::ours(
-        "reviewpsbt",
-        &[
-            Arg::req("psbt", Kind::Str),
-            Arg::opt("options", Kind::NamedObj).oneline("options").inner(&[Arg::opt("names", Kind::Obj)]),
-        ],
-        "Shows what sendpsbt would pay, at what fee, and what it would replace.",
-        local!(reviewpsbt),
-    ),
-    Method::ours(
-        "sendpsbt",
-        &[
-            Arg::req("psbt", Kind::Str),
-            Arg::opt("options", Kind::NamedObj).oneline("options").inner(&[
-                Arg::opt("comment", Kind::Str),
-                Arg::opt("replaces", Kind::Hex),
-                Arg::opt("wait", Kind::Bool),
-                Arg::opt("ask_others", Kind::Bool),
-                Arg::opt("notes", Kind::Obj),
+const PSBT: Param = req("psbt", Kind::Str, "A PSBT in base64 that spends only this wallet's coins.");
+
+pub(super) const METHODS: &[Declaration] = &[
+    own("reviewpsbt", Viewer, Quick, answer!(reviewpsbt))
+        .about(&[
+            "Shows what sendpsbt would pay, at what fee, and what it would replace.",
+            "The coins' amounts come from the wallet's records, not from the PSBT. Nothing is signed.",
+        ])
+        .params(params![
+            PSBT,
+            OPTIONS.oneline("options").inner(params![
+                opt("names", Kind::Obj, "The recipients' names by address, to compare with the address book.")
+                    .contents(Shape::Map(&string("address", "The key is the address, the value its name."))),
             ]),
-        ],
-        "Has the quorum sign exactly the transaction of a PSBT, and broadcasts it.",
-        local!(sendpsbt),
-    ),
+        ])
+        .examples(&[r#"["<psbt>"]"#]),
+    own("sendpsbt", Payer, WaitsAndBroadcasts, answer!(sendpsbt))
+        .about(&[
+            "Has the quorum sign exactly the transaction of a PSBT, and broadcasts it.",
+            "Inputs, outputs and fee stay as they are. Signatures and sighash types in the PSBT are not used. \
+             Repeating the call cannot pay twice: if the wallet already has the transaction, its ID is returned.",
+            "The call fails if another transaction spends one of the coins, unless replaces names that transaction.",
+            QUORUM_SIGNS,
+        ])
+        .params(params![
+            PSBT,
+            OPTIONS.oneline("options").inner(params![
+                opt("comment", Kind::Str, "A note that is kept with the transaction.")
+                    .default("that of the replaced transaction"),
+                opt("replaces", Kind::Hex, "The unconfirmed transaction that this one is to replace."),
+                WAIT,
+                opt(
+                    "ask_others",
+                    Kind::Bool,
+                    "Have the other members sign without this one, for example because its policy refuses. The \
+                     operators of as many members as the threshold must approve, and those members' policies apply."
+                )
+                .default("false"),
+                opt(
+                    "notes",
+                    Kind::Obj,
+                    "A note for each address, which is kept with the output that pays it. If a coin is not native \
+                     SegWit, the notes are added to the comment instead."
+                )
+                .default("those of the replaced transaction")
+                .contents(Shape::Map(&string("address", "The key is the address, the value its note."))),
+            ]),
+        ])
+        .examples(&[r#"["<psbt>"]"#, r#"["<psbt>",{"replaces":"<txid>","wait":false}]"#]),
 ];
 
 /// A transaction that spends only the wallet's coins.
@@ -92,10 +114,9 @@ fn refusal(error: ReviewError) -> RpcError {
     }
 }
 
-async fn reviewpsbt(ctx: Ctx, args: Args) -> RpcResult {
+async fn reviewpsbt(ctx: Ctx, args: Args) -> Result<shown::Review> {
     let wallet = select::synced(&ctx).await?;
     let network = ctx.wallets()?.network();
-    params::check_options(args.get(1), &[("names", Some("object"))])?;
     let mut names = BTreeMap::new();
     for (address, name) in args.get(1).member("names").as_obj().unwrap_or_default() {
         let script = params::address_script(address, network, &format!("Invalid Bitcoin address: {address}"))?;
@@ -110,48 +131,37 @@ async fn reviewpsbt(ctx: Ctx, args: Args) -> RpcResult {
     let moved = BTreeSet::from_iter(scripts.filter(|script| wallet.successor_owning(script).is_some()));
     let is_new = spenders.itself.is_none() && !outside.is_waiting(tx.compute_txid());
     let mut result = select::query(wallet.as_ref(), |ledger| {
-        let inputs = tx.input.iter().map(|input| input.previous_output).zip(&coins).map(|(outpoint, coin)| {
-            let row = Value::obj().with("txid", outpoint.txid).with("vout", outpoint.vout).with("amount", coin.value);
-            row.with("locked", ledger.coin(&outpoint) == CoinState::Unspent { locked: true })
-                .with("reserved", is_new && (held.contains(&outpoint) || ledger.is_reserved(&outpoint)))
+        let inputs = tx.input.iter().map(|input| input.previous_output).zip(&coins).map(|(outpoint, coin)| SpentCoin {
+            txid: outpoint.txid.to_string(),
+            vout: outpoint.vout,
+            amount: coin.value,
+            locked: ledger.coin(&outpoint) == CoinState::Unspent { locked: true },
+            reserved: is_new && (held.contains(&outpoint) || ledger.is_reserved(&outpoint)),
         });
         let payments = replacements::payments_of(ledger, &tx);
         let to_strangers = Vec::from_iter(payments.iter().filter(|paid| !moved.contains(&paid.script)).cloned());
         let change = tx.output.iter().filter(|output| replacements::is_change(ledger, output));
-        let change: Vec<Payment> =
-            change.map(|output| Payment { script: output.script_pubkey.clone(), amount: output.value }).collect();
-        Value::obj()
-            .with("txid", tx.compute_txid())
-            .with("inputs", Value::arr(inputs))
-            .with("payments", payments_value(&payments, network))
-            .with("change", payments_value(&change, network))
-            .with("fee", fee)
-            .with("vsize", vsize)
-            .with("locktime", if tx.is_lock_time_enabled() { tx.lock_time.to_consensus_u32() } else { 0 })
-            .with("unusual", unusual::describe(ledger, &outside, &tx, &to_strangers, &names, network))
-            .with_opt("sent", spenders.itself.as_ref().map(|sent| sent.txid()))
-            .with_opt(
-                "replaces",
-                replacements::describe(ledger, &spenders.others, &payments, Some(fee), may_pay_twice, network),
-            )
+        let change = change.map(|output| Payment { script: output.script_pubkey.clone(), amount: output.value });
+        shown::Review {
+            txid: tx.compute_txid().to_string(),
+            inputs: inputs.collect(),
+            payments: replacements::payment_rows(&payments, network),
+            change: change.map(|output| replacements::output_row(&output, network)).collect(),
+            fee,
+            vsize,
+            locktime: if tx.is_lock_time_enabled() { tx.lock_time.to_consensus_u32() } else { 0 },
+            unusual: unusual::describe(ledger, &outside, &tx, &to_strangers, &names, network),
+            sent: spenders.itself.as_ref().map(|sent| sent.txid().to_string()),
+            replaces: replacements::describe(ledger, &spenders.others, &payments, Some(fee), may_pay_twice, network),
+        }
     })?;
-    shared::name_recipients(wallet.as_ref(), &mut result).await?;
+    shared::name_recipients(wallet.as_ref(), &mut result.payments).await?;
     Ok(result)
 }
 
-async fn sendpsbt(ctx: Ctx, args: Args) -> RpcResult {
+async fn sendpsbt(ctx: Ctx, args: Args) -> Result<Started> {
     let wallet = select::synced(&ctx).await?;
     let (wallet, options) = (wallet.as_ref(), args.get(1));
-    params::check_options(
-        options,
-        &[
-            ("ask_others", Some("bool")),
-            ("comment", Some("string")),
-            ("notes", Some("object")),
-            ("replaces", Some("string")),
-            ("wait", Some("bool")),
-        ],
-    )?;
     let replaces = params::optional(options, "replaces", params::txid_of)?;
     let ask_others = params::optional(options, "ask_others", args::bool_of)?.unwrap_or(false);
     let mut note = SendNote {
@@ -161,7 +171,7 @@ async fn sendpsbt(ctx: Ctx, args: Args) -> RpcResult {
     };
     let draft = Draft::read(&ctx, wallet, args.str(0)?).await?;
     if let Some(sent) = &draft.spenders.itself {
-        return Ok(Value::obj().with("txid", sent.txid()));
+        return Ok(Started { txid: Some(sent.txid().to_string()), session: None });
     }
     select::ensure_keys(wallet)?;
     select::ensure_unlocked(wallet)?;
@@ -175,8 +185,8 @@ async fn sendpsbt(ctx: Ctx, args: Args) -> RpcResult {
     }
     let reviewed = Reviewed { tx: draft.tx, replaces, ask_others };
     Ok(if note.detached {
-        Value::obj().with("session", wallet.send_reviewed_later(reviewed, &note).await?)
+        Started { txid: None, session: Some(wallet.send_reviewed_later(reviewed, &note).await?) }
     } else {
-        Value::obj().with("txid", wallet.send_reviewed(reviewed, &note).await?)
+        Started { txid: Some(wallet.send_reviewed(reviewed, &note).await?.to_string()), session: None }
     })
 }

@@ -3,41 +3,63 @@
 use std::collections::BTreeMap;
 
 use bitcoin::{Script, ScriptBuf};
+use keyless_api::books::{self, Label};
+use keyless_api::payments::Payment;
 use tss_wallet::wallet::requests::MAX_MESSAGE_BYTES;
 
 use crate::args::Args;
 use crate::backend::Ctx;
+use crate::declaration::prelude::*;
 use crate::error::{RpcError, code};
-use crate::json::Value;
-use crate::local;
-use crate::table::{Arg, Kind, Method, RpcResult};
 
 use super::backend::{ReceiveRequest, Result, SharedWallet, WalletHandle};
 use super::{moving, params, select};
 
-const ADDRESS: Arg = Arg::req("address", Kind::Str).text();
+const OWN_ADDRESS: Param = req("address", Kind::Str, "An address of this wallet.").text();
 
-pub(super) const METHODS: &[Method] = &[
-    Method::ours("getlabelinfo", &[ADDRESS], "Shows an address's label and which member set it.", local!(getlabelinfo)),
-    Method::ours(
-        "confirmlabel",
-        &[ADDRESS, Arg::req("label", Kind::Str).text()],
-        "Confirms on this member that an address belongs to the recipient that its label names.",
-        local!(confirmlabel),
-    ),
-    Method::ours(
-        "setreceiverequest",
-        &[ADDRESS, Arg::opt("amount", Kind::Amount), Arg::opt("message", Kind::Str).text()],
-        "Records what the payer of an address has been asked for.",
-        local!(setreceiverequest),
-    ),
-    Method::ours(
-        "removereceiverequest",
-        &[ADDRESS],
-        "Removes an address's receive request.",
-        local!(removereceiverequest),
-    ),
-    Method::ours("listreceiverequests", &[], "Lists the receive requests.", local!(listreceiverequests)),
+pub(super) const METHODS: &[Declaration] = &[
+    own("getlabelinfo", Viewer, Quick, answer!(getlabelinfo))
+        .about(&[
+            "Shows an address's label and which member set it.",
+            "Any member can label any address, so a label alone does not prove who the recipient is. To confirm a \
+             payer's or another member's label, check the address and run confirmlabel.",
+        ])
+        .params(params![
+            req("address", Kind::Str, "Any address. The call fails with error -11 if it has no label.").text(),
+        ])
+        .examples(&[r#"["<address>"]"#]),
+    own("confirmlabel", Approver, Quick, answer!(confirmlabel))
+        .about(&[
+            "Confirms on this member that an address belongs to the recipient that its label names.",
+            "Check the address by another route first. Under the policy's distinct_approver, the user who wrote the \
+             label cannot confirm it.",
+        ])
+        .params(params![
+            req("address", Kind::Str, "A labelled address.").text(),
+            req(
+                "label",
+                Kind::Str,
+                "The label that you have checked. The call fails with error -11 if the address has another."
+            )
+            .text(),
+        ])
+        .examples(&[r#"["<address>","Supplier"]"#]),
+    own("setreceiverequest", Payer, Quick, answer!(setreceiverequest))
+        .about(&[
+            "Records what the payer of an address has been asked for.",
+            "An address has at most one request. All members share it.",
+        ])
+        .params(params![
+            OWN_ADDRESS,
+            opt("amount", Kind::Amount, "The amount asked for, in BTC.").default("any amount"),
+            opt("message", Kind::Str, "What the payment is for.").text().default("\"\""),
+        ])
+        .examples(&[r#"["<address>",0.5,"invoice 7"]"#]),
+    own("removereceiverequest", Payer, Quick, answer!(removereceiverequest))
+        .about(&["Removes an address's receive request."])
+        .params(params![OWN_ADDRESS,])
+        .examples(&[r#"["<address>"]"#]),
+    own("listreceiverequests", Viewer, Quick, answer!(listreceiverequests)).about(&["Lists the receive requests."]),
 ];
 
 fn shared(wallet: &dyn WalletHandle) -> Result<&dyn SharedWallet> {
@@ -49,12 +71,12 @@ fn script_argument(ctx: &Ctx, args: &Args) -> Result<ScriptBuf> {
 }
 
 /// An address's label with its origin. `None` if it has no label.
-pub(super) async fn label_value(wallet: &dyn WalletHandle, script: &Script) -> Result<Option<Value>> {
-    Ok(label_values(wallet, &[script.to_owned()]).await?.remove(script))
+pub(super) async fn label(wallet: &dyn WalletHandle, script: &Script) -> Result<Option<Label>> {
+    Ok(labels(wallet, &[script.to_owned()]).await?.remove(script))
 }
 
 /// The labels of those addresses that have one, with their origins.
-async fn label_values(wallet: &dyn WalletHandle, scripts: &[ScriptBuf]) -> Result<BTreeMap<ScriptBuf, Value>> {
+async fn labels(wallet: &dyn WalletHandle, scripts: &[ScriptBuf]) -> Result<BTreeMap<ScriptBuf, Label>> {
     let (scripts, texts): (Vec<ScriptBuf>, Vec<String>) = select::query(wallet, |ledger| {
         scripts.iter().filter_map(|script| Some((script.clone(), ledger.label(script)?))).unzip()
     })?;
@@ -65,18 +87,15 @@ async fn label_values(wallet: &dyn WalletHandle, scripts: &[ScriptBuf]) -> Resul
     };
     let mut labels = BTreeMap::new();
     for ((script, text), origin) in scripts.into_iter().zip(texts).zip(origins) {
-        let out = Value::obj().with("text", &text);
-        let (out, is_set_here) = match origin {
-            Some(origin) => (out.with("author", origin.author).with("time", origin.time), origin.confirmed),
-            None => (out, networked.is_none()),
-        };
+        let is_set_here = origin.as_ref().map_or(networked.is_none(), |origin| origin.confirmed);
+        let (author, time) = origin.map(|origin| (origin.author, origin.time)).unzip();
         let confirmed = wallet.shared().map_or(Ok(None), |shared| shared.label_confirmation(&script, &text))?;
-        labels.insert(script, out.with("confirmed", confirmed.unwrap_or(is_set_here)));
+        labels.insert(script, Label { text, author, time, confirmed: confirmed.unwrap_or(is_set_here) });
     }
     Ok(labels)
 }
 
-async fn confirmlabel(ctx: Ctx, args: Args) -> RpcResult {
+async fn confirmlabel(ctx: Ctx, args: Args) -> Result<Label> {
     let wallet = select::wallet(&ctx)?;
     let (script, label) = (script_argument(&ctx, &args)?, args.str(1)?);
     if select::query(wallet.as_ref(), |ledger| ledger.label(&script))?.as_deref() != Some(label) {
@@ -93,45 +112,26 @@ async fn confirmlabel(ctx: Ctx, args: Args) -> RpcResult {
     getlabelinfo(ctx, args).await
 }
 
-async fn getlabelinfo(ctx: Ctx, args: Args) -> RpcResult {
+async fn getlabelinfo(ctx: Ctx, args: Args) -> Result<Label> {
     let wallet = select::wallet(&ctx)?;
     let unlabelled =
         || RpcError::new(code::RPC_WALLET_INVALID_LABEL_NAME, "The address has no label. Set one with setlabel");
-    label_value(wallet.as_ref(), &script_argument(&ctx, &args)?).await?.ok_or_else(unlabelled)
+    label(wallet.as_ref(), &script_argument(&ctx, &args)?).await?.ok_or_else(unlabelled)
 }
 
-/// Applies [`name_recipients`] to the rows of `listpendingapprovals`.
-pub(super) async fn with_labels(ctx: &Ctx, mut rows: Value) -> RpcResult {
-    let Value::Arr(requests) = &mut rows else { return Ok(rows) };
-    for request in requests {
-        let wallet = request.member("wallet").as_str().zip(ctx.wallets().ok()).and_then(|(name, all)| all.get(name));
-        if let Some(wallet) = wallet {
-            name_recipients(wallet.as_ref(), request).await?;
-        }
-    }
-    Ok(rows)
-}
-
-/// Adds each recipient's label, with its origin, to the `payments` of a result, and marks the wallet's successor.
-pub(super) async fn name_recipients(wallet: &dyn WalletHandle, result: &mut Value) -> Result<()> {
-    let Value::Obj(fields) = result else { return Ok(()) };
-    let Some((_, Value::Arr(payments))) = fields.iter_mut().find(|(key, _)| key == "payments") else { return Ok(()) };
-    let scripts = Vec::from_iter(payments.iter().map(|payment| {
-        ScriptBuf::from_hex(payment.member("scriptPubKey").as_str().unwrap_or_default()).unwrap_or_default()
-    }));
-    let labels = label_values(wallet, &scripts).await?;
+/// Adds each recipient's label, with its origin, and marks the wallet's successor.
+pub(super) async fn name_recipients(wallet: &dyn WalletHandle, payments: &mut [Payment]) -> Result<()> {
+    let scripts =
+        Vec::from_iter(payments.iter().map(|paid| ScriptBuf::from_hex(&paid.output.script).unwrap_or_default()));
+    let found = labels(wallet, &scripts).await?;
     for (payment, script) in payments.iter_mut().zip(&scripts) {
-        if let Some(successor) = wallet.successor_owning(script) {
-            payment.push("successor", successor);
-        }
-        if let Some(label) = labels.get(script).filter(|label| label.member("text").as_str() != Some("")) {
-            payment.push("label", label.clone());
-        }
+        payment.successor = wallet.successor_owning(script);
+        payment.label = found.get(script).filter(|label| !label.text.is_empty()).cloned();
     }
     Ok(())
 }
 
-async fn setreceiverequest(ctx: Ctx, args: Args) -> RpcResult {
+async fn setreceiverequest(ctx: Ctx, args: Args) -> Result<()> {
     let wallet = select::wallet(&ctx)?;
     let script = script_argument(&ctx, &args)?;
     if !select::query(wallet.as_ref(), |ledger| ledger.is_mine(&script))? {
@@ -143,31 +143,28 @@ async fn setreceiverequest(ctx: Ctx, args: Args) -> RpcResult {
         return Err(RpcError::invalid_parameter(format!("The message may have at most {MAX_MESSAGE_BYTES} bytes")));
     }
     let request = ReceiveRequest { amount: args.opt_amount(1)?, message, time: 0 };
-    shared(wallet.as_ref())?.set_receive_request(&script, Some(request)).await?;
-    Ok(Value::Null)
+    shared(wallet.as_ref())?.set_receive_request(&script, Some(request)).await
 }
 
-async fn removereceiverequest(ctx: Ctx, args: Args) -> RpcResult {
+async fn removereceiverequest(ctx: Ctx, args: Args) -> Result<()> {
     let wallet = select::wallet(&ctx)?;
     let (shared, script) = (shared(wallet.as_ref())?, script_argument(&ctx, &args)?);
     if !shared.receive_requests().iter().any(|(of, _)| *of == script) {
         return Err(RpcError::invalid_address_or_key("The address has no receive request. See listreceiverequests"));
     }
-    shared.set_receive_request(&script, None).await?;
-    Ok(Value::Null)
+    shared.set_receive_request(&script, None).await
 }
 
-async fn listreceiverequests(ctx: Ctx, _args: Args) -> RpcResult {
+async fn listreceiverequests(ctx: Ctx, _args: Args) -> Result<Vec<books::ReceiveRequest>> {
     let (wallet, network) = (select::wallet(&ctx)?, ctx.wallets()?.network());
     let requests = wallet.shared().map(SharedWallet::receive_requests).unwrap_or_default();
     select::query(wallet.as_ref(), |ledger| {
-        Value::arr(requests.into_iter().map(|(script, request)| {
-            Value::obj()
-                .with_opt("address", params::address_of(&script, network))
-                .with("label", ledger.label(&script).unwrap_or_default())
-                .with_opt("amount", request.amount)
-                .with("message", request.message)
-                .with("time", request.time)
+        Vec::from_iter(requests.into_iter().map(|(script, request)| books::ReceiveRequest {
+            address: params::address_text(&script, network).unwrap_or_default(),
+            label: ledger.label(&script).unwrap_or_default(),
+            amount: request.amount,
+            message: request.message,
+            time: request.time,
         }))
     })
 }

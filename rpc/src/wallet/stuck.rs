@@ -2,13 +2,13 @@
 //! confirmation with a child transaction.
 
 use bitcoin::{OutPoint, ScriptBuf, Transaction, TxOut, Txid};
+use keyless_api::payments::{Cancellation, Child, SentOrDrafted};
 
 use crate::args::{self, Args};
 use crate::backend::Ctx;
+use crate::declaration::prelude::*;
 use crate::error::RpcError;
 use crate::json::Value;
-use crate::local;
-use crate::table::{Arg, Kind, Method, RpcResult};
 
 use super::backend::{
     BumpRequest, ChosenInput, CoinState, FeeChoice, Ledger, PsbtOptions, Recipient, Replacement, Result, SpendRequest,
@@ -16,29 +16,44 @@ use super::backend::{
 };
 use super::{params, replacements, select, updating};
 
-const ARGS: &[Arg] = &[
-    Arg::req("txid", Kind::Hex),
-    Arg::opt("options", Kind::NamedObj).oneline("options").inner(&[
-        Arg::opt("conf_target", Kind::Num),
-        Arg::opt("fee_rate", Kind::Amount),
-        Arg::opt("estimate_mode", Kind::Str),
-        Arg::opt("psbt", Kind::Bool),
-    ]),
-];
-
-pub(super) const METHODS: &[Method] = &[
-    Method::ours(
-        "cancelpayment",
-        ARGS,
-        "Replaces an unconfirmed payment with one that pays its coins back to the wallet.",
-        local!(cancelpayment),
-    ),
-    Method::ours(
-        "bumpdeposit",
-        ARGS,
-        "Speeds up an unconfirmed deposit by spending it back to the wallet with a higher fee (child pays for parent).",
-        local!(bumpdeposit),
-    ),
+pub(super) const METHODS: &[Declaration] = &[
+    own("cancelpayment", Payer, WaitsAndBroadcasts, answer!(cancelpayment))
+        .about(&[
+            "Replaces an unconfirmed payment with one that pays its coins back to the wallet.",
+            "The replacement spends every coin of the payment to one change address, and pays a higher fee. Any \
+             member can cancel any member's payment. The payment can still confirm until the replacement has.",
+            "The replacement has no row in listtransactions, because it pays only change. listhistory shows it.",
+            QUORUM_SIGNS,
+        ])
+        .params(params![
+            req("txid", Kind::Hex, "The unconfirmed payment."),
+            OPTIONS.oneline("options").inner(params![
+                CONF_TARGET,
+                FEE_RATE,
+                ESTIMATE_MODE,
+                opt("psbt", Kind::Bool, "Return an unsigned PSBT for sendpsbt, and sign nothing.").default("false"),
+            ]),
+        ])
+        .examples(&[r#"["<txid>"]"#, r#"["<txid>",{"fee_rate":20}]"#]),
+    own("bumpdeposit", Payer, WaitsAndBroadcasts, answer!(bumpdeposit))
+        .about(&[
+            "Speeds up an unconfirmed deposit by spending it back to the wallet with a higher fee (child pays for \
+             parent).",
+            "The child spends the wallet's largest free output of the transaction to a change address. Its fee comes \
+             out of that output, and brings the transaction, its unconfirmed ancestors and the child to the fee \
+             rate.",
+            QUORUM_SIGNS,
+        ])
+        .params(params![
+            req("txid", Kind::Hex, "The unconfirmed transaction that pays the wallet."),
+            OPTIONS.oneline("options").inner(params![
+                CONF_TARGET,
+                FEE_RATE,
+                ESTIMATE_MODE,
+                opt("psbt", Kind::Bool, "Return an unsigned PSBT for sendpsbt, and sign nothing.").default("false"),
+            ]),
+        ])
+        .examples(&[r#"["<txid>",{"fee_rate":20}]"#]),
 ];
 
 /// The arguments of both methods.
@@ -50,20 +65,8 @@ struct Request {
     as_psbt: bool,
 }
 
-/// Reads the fee and whether a PSBT is wanted, and otherwise checks that the wallet can sign. `numbers` are further options.
-pub(super) fn fee_options(
-    wallet: &dyn WalletHandle,
-    options: &Value,
-    numbers: &[&'static str],
-) -> Result<(FeeChoice, bool)> {
-    let mut known = vec![
-        ("conf_target", Some("number")),
-        ("estimate_mode", Some("string")),
-        ("fee_rate", None),
-        ("psbt", Some("bool")),
-    ];
-    known.extend(numbers.iter().map(|name| (*name, Some("number"))));
-    params::check_options(options, &known)?;
+/// Reads the fee and whether a PSBT is wanted, and otherwise checks that the wallet can sign.
+pub(super) fn fee_options(wallet: &dyn WalletHandle, options: &Value) -> Result<(FeeChoice, bool)> {
     let [target, mode, rate] = ["conf_target", "estimate_mode", "fee_rate"].map(|name| options.member(name));
     let fee = params::fee_choice(target, mode, rate, false)?;
     let as_psbt = params::optional(options, "psbt", args::bool_of)?.unwrap_or(false);
@@ -76,7 +79,7 @@ pub(super) fn fee_options(
 
 async fn request(wallet: &dyn WalletHandle, args: &Args) -> Result<Request> {
     let txid = args.txid(0, "txid")?;
-    let (fee, as_psbt) = fee_options(wallet, args.get(1), &[])?;
+    let (fee, as_psbt) = fee_options(wallet, args.get(1))?;
     super::lookup::transaction(wallet, txid).await?;
     let stuck = select::query(wallet, |ledger| ledger.transaction(&txid, true))?
         .ok_or_else(|| RpcError::invalid_address_or_key("Invalid or non-wallet transaction id"))?;
@@ -91,12 +94,17 @@ pub(super) async fn new_change(wallet: &dyn WalletHandle) -> Result<ScriptBuf> {
     Ok(wallet.change_address(settings.change_type.unwrap_or(settings.address_type)).await?.script_pubkey())
 }
 
-pub(super) async fn unsigned(wallet: &dyn WalletHandle, tx: Transaction) -> RpcResult {
+pub(super) async fn drafted(wallet: &dyn WalletHandle, tx: Transaction) -> Result<SentOrDrafted> {
     let update = PsbtOptions { sign: false, sighash: None, bip32_derivs: true, finalize: true };
-    Ok(Value::obj().with("psbt", updating::funded(wallet, tx, wallet.settings().psbt_version, update).await?.base64))
+    let psbt = updating::funded(wallet, tx, wallet.settings().psbt_version, update).await?;
+    Ok(SentOrDrafted { txid: None, psbt: Some(psbt.base64) })
 }
 
-async fn cancelpayment(ctx: Ctx, args: Args) -> RpcResult {
+pub(super) fn sent(txid: Txid) -> SentOrDrafted {
+    SentOrDrafted { txid: Some(txid.to_string()), psbt: None }
+}
+
+async fn cancelpayment(ctx: Ctx, args: Args) -> Result<Cancellation> {
     let wallet = select::synced(&ctx).await?;
     let wallet = wallet.as_ref();
     let Request { txid, stuck, fee, as_psbt } = request(wallet, &args).await?;
@@ -121,14 +129,14 @@ async fn cancelpayment(ctx: Ctx, args: Args) -> RpcResult {
     // A replacement whose only output is change takes its fee from that output.
     let outputs = vec![TxOut { value: stuck.debit, script_pubkey }];
     let bumped = wallet.bump(&BumpRequest { txid, fee, rbf: true, outputs, change_index: None }, as_psbt).await?;
-    let out = match bumped.replacement {
-        Replacement::Sent(txid) => Value::obj().with("txid", txid),
-        Replacement::Unsigned(tx) => unsigned(wallet, tx).await?,
+    let tx = match bumped.replacement {
+        Replacement::Sent(txid) => sent(txid),
+        Replacement::Unsigned(tx) => drafted(wallet, tx).await?,
     };
-    Ok(out.with("origfee", bumped.old_fee).with("fee", bumped.fee).with("errors", Value::arr(bumped.errors)))
+    Ok(Cancellation { tx, origfee: bumped.old_fee, fee: bumped.fee, errors: bumped.errors })
 }
 
-async fn bumpdeposit(ctx: Ctx, args: Args) -> RpcResult {
+async fn bumpdeposit(ctx: Ctx, args: Args) -> Result<Child> {
     let wallet = select::synced(&ctx).await?;
     let wallet = wallet.as_ref();
     let Request { txid, stuck, fee, as_psbt } = request(wallet, &args).await?;
@@ -168,10 +176,6 @@ async fn bumpdeposit(ctx: Ctx, args: Args) -> RpcResult {
         ..SpendRequest::default()
     };
     let funded = wallet.fund(&child).await?;
-    let out = if as_psbt {
-        unsigned(wallet, funded.tx).await?
-    } else {
-        Value::obj().with("txid", wallet.send_built(funded.tx).await?)
-    };
-    Ok(out.with("fee", funded.fee))
+    let tx = if as_psbt { drafted(wallet, funded.tx).await? } else { sent(wallet.send_built(funded.tx).await?) };
+    Ok(Child { tx, fee: funded.fee })
 }

@@ -6,13 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
 use bitcoin::{Amount, Network, Script, ScriptBuf, Transaction, TxOut, Txid};
+use keyless_api::payments::{Finding, OtherRequest, SingledOut, Unusual};
 use tss_wallet::text::escape_controls;
 use tss_wallet::wallet::ledger::{AddressEnds, Lookalikes};
 
-use crate::json::Value;
-
 use super::backend::{Ledger, Payment, RequestCourse, RequestState, WalletHandle};
-use super::params::address_of;
+use super::params::address_text;
 use super::replacements::{is_live, spenders};
 
 /// How many addresses of one name are considered.
@@ -43,7 +42,7 @@ impl OutsideLedger {
         self.requests.iter().any(|request| request.state == RequestState::Waiting && request.txid == Some(txid))
     }
 
-    fn also_waiting(&self, txid: Txid, payments: &[Payment]) -> Option<Value> {
+    fn also_waiting(&self, txid: Txid, payments: &[Payment]) -> Option<Finding> {
         let wanted = output_set(payments);
         let is_other = |request: &&RequestCourse| request.state == RequestState::Waiting && request.txid != Some(txid);
         let same = self.requests.iter().filter(is_other).find(|request| {
@@ -51,15 +50,15 @@ impl OutsideLedger {
             recorded == wanted || (request.payments.len() >= RECORDED_RECIPIENTS && recorded.is_subset(&wanted))
         })?;
         let message = "The same payment is waiting in another request. Approving both can pay twice.";
-        let request = Value::obj().with("id", same.id.as_str()).with("coordinator", same.coordinator.as_str());
-        let request = request.with_opt("user", same.user.clone()).with("asked", same.asked);
-        Some(finding("also_waiting", message.to_owned(), Vec::new()).with("request", request))
+        let RequestCourse { id, coordinator, user, asked, .. } = same.clone();
+        let request = Some(OtherRequest { id, coordinator, user, asked });
+        Some(Finding { request, ..finding(Unusual::AlsoWaiting, message.to_owned(), Vec::new()) })
     }
 
-    fn incomplete_history(&self) -> Option<Value> {
+    fn incomplete_history(&self) -> Option<Finding> {
         let message =
             "This node's history may be incomplete, so it can miss a repeated payment or a lookalike address.";
-        self.has_gap.then(|| finding("incomplete_history", message.to_owned(), Vec::new()))
+        self.has_gap.then(|| finding(Unusual::IncompleteHistory, message.to_owned(), Vec::new()))
     }
 }
 
@@ -125,8 +124,8 @@ fn names_of(ledger: &dyn Ledger, names: &BTreeMap<ScriptBuf, String>, script: &S
     names.get(script).cloned().into_iter().chain(ledger.label(script)).collect()
 }
 
-fn finding(kind: &str, message: String, recipients: Vec<Value>) -> Value {
-    Value::obj().with("type", kind).with("message", message).with("recipients", recipients)
+fn finding(kind: Unusual, message: String, recipients: Vec<SingledOut>) -> Finding {
+    Finding { kind, message, recipients, ..Finding::default() }
 }
 
 /// The recipients that were not paid before.
@@ -139,33 +138,32 @@ struct Newcomers<'a> {
 
 impl Newcomers<'_> {
     fn address(&self, script: &Script) -> Option<String> {
-        address_of(script, self.network).map(|address| address.to_string())
+        address_text(script, self.network)
     }
 
     fn addresses(&self) -> Vec<String> {
         self.scripts.iter().filter_map(|script| self.address(script)).collect()
     }
 
-    fn with_known_names(&self, names: &BTreeMap<ScriptBuf, String>) -> Option<Value> {
+    fn with_known_names(&self, names: &BTreeMap<ScriptBuf, String>) -> Option<Finding> {
         let moved = |script: &&Script| {
             names_of(self.ledger, names, script).into_iter().find_map(|name| {
                 let namesakes = self.ledger.recipients_named(&name, MAX_NAMESAKES).into_iter();
                 let others = namesakes.filter(|other| !self.scripts.contains(other.as_script()));
                 let known = others.max_by_key(|other| self.past.paid.contains(other))?;
-                let row = Value::obj().with("address", self.address(script)?);
-                Some((name, row.with_opt("known_address", self.address(&known))))
+                Some((name, SingledOut { address: self.address(script)?, known_address: self.address(&known) }))
             })
         };
-        let (names, rows): (Vec<String>, Vec<Value>) = self.scripts.iter().filter_map(moved).unzip();
+        let (names, rows): (Vec<String>, Vec<SingledOut>) = self.scripts.iter().filter_map(moved).unzip();
         let first: String = escape_controls(names.first()?).chars().take(SHOWN_NAME_CHARACTERS).collect();
         let subject = match names.len() - 1 {
             0 => format!("\"{first}\" has a new address"),
             others => format!("\"{first}\" and {others} more have new addresses"),
         };
-        Some(finding("new_address", format!("{subject}. Check with them by phone."), rows))
+        Some(finding(Unusual::NewAddress, format!("{subject}. Check with them by phone."), rows))
     }
 
-    fn like_known_addresses(&self) -> Option<Value> {
+    fn like_known_addresses(&self) -> Option<Finding> {
         self.scripts.first()?;
         let near = BTreeSet::from_iter(self.scripts.iter().flat_map(|script| self.ledger.book_neighbours(script)));
         let known = self.past.paid.iter().chain(&near).filter(|script| !self.scripts.contains(script.as_script()));
@@ -183,18 +181,18 @@ impl Newcomers<'_> {
             1 => "An address looks like a known one, but differs".to_owned(),
             several => format!("{several} addresses look like known ones, but differ"),
         };
-        let rows = found.into_iter().map(|(new, known)| Value::obj().with("address", new).with("known_address", known));
-        Some(finding("lookalike", format!("{subject}. Compare every character."), rows.collect()))
+        let rows = found.into_iter().map(|(address, known)| SingledOut { address, known_address: Some(known) });
+        Some(finding(Unusual::Lookalike, format!("{subject}. Compare every character."), rows.collect()))
     }
 
-    fn first_payments(&self, recipients: usize) -> Option<Value> {
+    fn first_payments(&self, recipients: usize) -> Option<Finding> {
         let whom = match self.scripts.len() {
             0 => return None,
             _ if recipients == 1 => "this address".to_owned(),
             new => format!("{new} of {recipients} addresses"),
         };
-        let rows = self.addresses().into_iter().map(|address| Value::obj().with("address", address));
-        Some(finding("first_payment", format!("First payment to {whom}."), rows.collect()))
+        let rows = self.addresses().into_iter().map(|address| SingledOut { address, known_address: None });
+        Some(finding(Unusual::FirstPayment, format!("First payment to {whom}."), rows.collect()))
     }
 }
 
@@ -206,7 +204,7 @@ pub(super) fn describe(
     payments: &[Payment],
     names: &BTreeMap<ScriptBuf, String>,
     network: Network,
-) -> Vec<Value> {
+) -> Vec<Finding> {
     let wanted = to_others(ledger, payments.iter().map(|paid| (paid.script.as_script(), paid.amount)));
     if wanted.is_empty() {
         return Vec::new();
@@ -219,9 +217,8 @@ pub(super) fn describe(
     let repeated = past.repeated.map(|(txid, time)| {
         let what =
             if wanted.len() == 1 { "The same amount was paid to this address" } else { "The same list was paid" };
-        finding("repeated", format!("{what} recently. This pays it again."), Vec::new())
-            .with("txid", txid)
-            .with("time", time)
+        let found = finding(Unusual::Repeated, format!("{what} recently. This pays it again."), Vec::new());
+        Finding { txid: Some(txid.to_string()), time: Some(time), ..found }
     });
     // A replacement takes the place of a payment, and adds none.
     let (waiting, gap) = if spenders(ledger, tx).others.is_empty() {

@@ -59,6 +59,12 @@ fn check_every_method(node: &Daemon) {
         };
         methods.iter().copied().filter(is_allowed).collect::<BTreeSet<&str>>()
     });
+    for method in &methods {
+        let callers = [&viewer, &payer, &approver, &administrator].into_iter().zip(ROLES);
+        let (_, least) = callers.into_iter().find(|(allowed, _)| allowed.contains(method)).unwrap();
+        let help = node.call("help", json!([method]));
+        assert!(help.as_str().unwrap().contains(&format!("\nRole (-rpcrole): {least}")), "{help}");
+    }
     for method in &viewer {
         assert!(words(READING).iter().any(|start| method.starts_with(start)), "a viewer may call {method}");
     }

@@ -23,7 +23,7 @@ use crate::policy::local_cosigners;
 use crate::quorum::{NoKeysError, parse_member};
 use crate::rpc::changes::approval_request;
 use crate::rpc::handle::Handle;
-use crate::rpc::requests::{approval_context, note_shown, payment_record};
+use crate::rpc::requests::{approval_context, payment_record};
 
 /// The last `count` rows before the last `skip`.
 fn page<T>(mut rows: Vec<T>, count: u64, skip: u64) -> Vec<T> {
@@ -131,12 +131,6 @@ impl Guarded for Handle {
     fn approval_context(&self, id: &str) -> ApprovalContext {
         let request = self.wallet.keys().zip(<[u8; 32]>::from_hex(id).ok());
         request.and_then(|(keys, request)| approval_context(&keys, &request, self.node.chain.now())).unwrap_or_default()
-    }
-
-    fn note_shown(&self, id: &str) {
-        if let Some((keys, request)) = self.wallet.keys().zip(<[u8; 32]>::from_hex(id).ok()) {
-            note_shown(&keys, &request, self.node.chain.now());
-        }
     }
 
     fn may_pay_twice(&self, tx: &Transaction) -> bool {

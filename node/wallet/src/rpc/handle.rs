@@ -9,11 +9,10 @@ use bitcoin::{Address, Amount, BlockHash, OutPoint, Psbt, Script, ScriptBuf, Tra
 use keyless_rpc::caller::{self, Reply};
 use keyless_rpc::error::{Reason, RpcError};
 use keyless_rpc::wallet::backend::{
-    Ancestry, BackupStatus, BumpRequest, Bumped, Encryption, FallbackExport, FallbackInfo, FeeChoice, FeeRate,
-    FeeReason, Funded, Health, Import, Imports, Ledger, Obstacle, PaperStatus, PrevOut, ProcessedPsbt, PsbtOptions,
-    QuorumInfo, QuorumStatus, Redealt, ReplacementRequest, Rescanned, Result, Reviewed, Scanning, ScriptWallet,
-    SendNote, Sent, SharedWallet, SighashType, SignedTransaction, SigningSession, SpendRequest, WalletHandle,
-    WalletSettings, Warning,
+    Ancestry, Asked, BackupStatus, BumpRequest, Bumped, Encryption, FallbackExport, FallbackInfo, FeeChoice, FeeRate,
+    FeeReason, Funded, Health, Import, Imports, Ledger, PaperStatus, PrevOut, ProcessedPsbt, PsbtOptions, QuorumInfo,
+    QuorumStatus, Redealt, ReplacementRequest, Rescanned, Result, Reviewed, Scanning, ScriptWallet, SendNote, Sent,
+    SharedWallet, SighashType, SignedTransaction, SigningSession, SpendRequest, WalletHandle, WalletSettings, Warning,
 };
 use tss_wallet::wallet::keychain::AddressType;
 use tss_wallet::wallet::spend::fees::FeeRate as Rate;
@@ -24,11 +23,10 @@ use crate::chain_sync::warning;
 use crate::database::DatabaseError;
 use crate::loaded_wallet::{LoadedWallet, NodeServices};
 use crate::passphrase::PassphraseError;
-use crate::payments::parse_id;
 use crate::quorum::{Keys, Quorum};
 use crate::replication::confirmations::Confirmations;
 use crate::rpc::errors::abandon_error;
-use crate::rpc::{BoxFuture, blocking, obstacles, views};
+use crate::rpc::{BoxFuture, blocking, queries, views};
 use crate::{fallback, fees, health, imports, status, warnings};
 
 /// The RPC layer's handle to a loaded wallet.
@@ -463,8 +461,8 @@ impl WalletHandle for Handle {
         Reason::named(&self.wallet.payments.failure(session)?.reason?)
     }
 
-    fn session_obstacle(&self, session: &str) -> Option<Obstacle> {
-        obstacles::of_session(&self.wallet.keys()?, &self.wallet.payments, parse_id(session)?)
+    async fn answer(&self, asked: &mut Asked) {
+        queries::answer(&self.wallet, &self.node, asked).await;
     }
 
     fn open_sessions(&self) -> Vec<SigningSession> {

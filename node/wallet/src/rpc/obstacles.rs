@@ -21,7 +21,11 @@ pub(crate) fn of_session(keys: &Keys, payments: &Payments, id: SessionId) -> Opt
     let Some(entry) = payments.open(id) else { return of_record(keys, &record::payment_of(share_state, &id.0, &me)?) };
     if entry.lacks_coins {
         let message = "Other payments of this member hold the coins that it needs. Wait for them, or abort them.";
-        return Some(Obstacle { kind: ObstacleType::Coins, members: vec![peer_name(&me)], message: message.to_owned() });
+        return Some(Obstacle {
+            kind: ObstacleType::Coins,
+            members: vec![peer_name(&me)],
+            message: message.to_owned(),
+        });
     }
     if let Some((request, _)) = &entry.payment.request {
         return of_record(keys, &record::payment_of(share_state, request, &me)?);

@@ -6,7 +6,7 @@
 use super::FORBIDDEN;
 use crate::args::Args;
 use crate::backend::Ctx;
-use crate::error::{Reason, RpcError};
+use crate::error::{Explained, Reason, RpcError};
 use crate::json::Value;
 use crate::methods;
 use crate::server::dispatch::Dispatcher;
@@ -15,7 +15,7 @@ use crate::server::dispatch::Dispatcher;
 const EVERYDAY_KINDS: [&str; 3] = ["payment", "transaction", "message"];
 
 /// Refuses a call of a user with a limiting role, unless the ID in it names only payments and messages.
-pub async fn check(dispatcher: &Dispatcher, method: &str, params: &Value, ctx: &Ctx) -> Result<(), RpcError> {
+pub async fn check(dispatcher: &Dispatcher, method: &str, params: &Value, ctx: &Ctx) -> Result<(), Explained> {
     // A request that was answered is no longer pending. Its coordinator's word on what it is suffices only to reject it.
     let (lists, subject): (&[&str], _) = match method {
         "approvesigning" => (&["listpendingapprovals"], "that waits for an answer"),
@@ -23,7 +23,7 @@ pub async fn check(dispatcher: &Dispatcher, method: &str, params: &Value, ctx: &
         "abortsigningsession" => (&["listsigningsessions"], "that is being signed"),
         _ => return Ok(()),
     };
-    let row = methods::all(true).find(|row| row.name == method).ok_or_else(RpcError::method_not_found)?;
+    let row = &methods::declaration(method).ok_or_else(RpcError::method_not_found)?.method;
     let args = Args::bind(row, params.clone(), || methods::control::help_of(row, &*ctx.services.kernel))?;
     let prefix = args.str(0)?.to_ascii_lowercase();
     let mut kinds = Vec::new();
@@ -38,17 +38,16 @@ pub async fn check(dispatcher: &Dispatcher, method: &str, params: &Value, ctx: &
         kinds.extend(rows.as_arr().unwrap_or_default().iter().filter(is_named).map(kind));
     }
     if kinds.is_empty() {
-        return Err(RpcError::invalid_address_or_key(format!(
+        let message = format!(
             "This ID names no payment or message {subject}. It may have ended or been answered; see listpaymentrequests."
-        )).because(Reason::UnknownRequest));
+        );
+        return Err(Explained::new(RpcError::invalid_address_or_key(message), Reason::UnknownRequest));
     }
     if kinds.iter().all(|kind| EVERYDAY_KINDS.contains(&kind.as_str())) {
         return Ok(());
     }
     let user = &ctx.user;
-    Err(RpcError::new(
-        FORBIDDEN,
-        format!("The user {user} may not call {method} for a change of members or keys. Ask an administrator."),
-    )
-    .because(Reason::Forbidden))
+    let message =
+        format!("The user {user} may not call {method} for a change of members or keys. Ask an administrator.");
+    Err(Explained::new(RpcError::new(FORBIDDEN, message), Reason::Forbidden))
 }

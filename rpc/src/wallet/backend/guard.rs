@@ -165,8 +165,6 @@ pub trait Guarded: Send + Sync {
     fn approval_context(&self, _id: &str) -> ApprovalContext {
         ApprovalContext::default()
     }
-    /// Notes that the current user is shown the request with this id, and so knows of its rejections.
-    fn note_shown(&self, _id: &str) {}
     /// Whether a draft overlaps a payment, but does not conflict with every version of it.
     fn may_pay_twice(&self, _tx: &Transaction) -> bool {
         false

@@ -2,6 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use keyless_api::named;
+use keyless_api::quorum::{self as shown, Severity};
+
 use crate::json::Value;
 
 /// Whether a payment made on this node gets signed.
@@ -94,15 +97,10 @@ impl HealthReason {
         Self { kind, message, members, ..Self::default() }
     }
 
-    fn to_value(&self) -> Value {
-        Value::obj()
-            .with("type", self.kind)
-            .with("severity", if self.is_critical { "critical" } else { "warning" })
-            .with("message", &self.message)
-            .with("members", self.members.clone())
-            .with_opt("rule", self.rule.clone())
-            .with_opt("next_step", self.next_step.clone())
-            .with_opt("command", (!self.command.is_empty()).then(|| self.command.clone()))
+    fn shown(&self) -> shown::HealthReason {
+        let Self { kind, is_critical, message, members, rule, next_step, command } = self.clone();
+        let severity = if is_critical { Severity::Critical } else { Severity::Warning };
+        shown::HealthReason { kind: kind.to_owned(), severity, message, members, rule, next_step, command }
     }
 }
 
@@ -137,14 +135,19 @@ impl Health {
 
     /// The field `health` of `getquoruminfo`.
     pub fn to_value(&self) -> Value {
-        Value::obj()
-            .with("state", self.state.as_str())
-            .with("title", self.state.words().1)
-            .with("can_sign", self.can_sign())
-            .with("summary", &self.summary)
-            .with("ready", self.ready)
-            .with("can_lose", self.can_lose)
-            .with("spare_shares", self.spare_shares)
-            .with("reasons", Value::arr(self.reasons.iter().map(HealthReason::to_value)))
+        Value::of(&self.shown())
+    }
+
+    pub(crate) fn shown(&self) -> shown::Health {
+        shown::Health {
+            state: named(self.state.as_str()),
+            title: self.state.words().1.to_owned(),
+            can_sign: self.can_sign(),
+            summary: self.summary.clone(),
+            ready: self.ready,
+            can_lose: self.can_lose,
+            spare_shares: self.spare_shares,
+            reasons: self.reasons.iter().map(HealthReason::shown).collect(),
+        }
     }
 }

@@ -1,6 +1,7 @@
 //! A payment's record: its request, its signed versions and what became of them.
 
 use bitcoin::Txid;
+use keyless_api::approvals::Obstacle;
 use tss_wallet::wallet::spend::replacement::Effect;
 
 use super::changes::{RequestAnswer, RequestCourse};
@@ -53,50 +54,6 @@ pub struct EarlierAnswer {
     /// That request's id.
     pub request: String,
     pub answer: RequestAnswer,
-}
-
-/// The `type` of an [`Obstacle`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum ObstacleType {
-    Approval,
-    Locked,
-    Frozen,
-    Offline,
-    Clock,
-    Coins,
-    Unavailable,
-}
-
-impl ObstacleType {
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Approval => "approval",
-            Self::Locked => "locked",
-            Self::Frozen => "frozen",
-            Self::Offline => "offline",
-            Self::Clock => "clock",
-            Self::Coins => "coins",
-            Self::Unavailable => "unavailable",
-        }
-    }
-}
-
-/// What a waiting payment needs next.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Obstacle {
-    pub kind: ObstacleType,
-    /// The peer IDs of the members on which it can be removed.
-    pub members: Vec<String>,
-    /// The cause and the next step.
-    pub message: String,
-}
-
-impl Obstacle {
-    pub const fn new(kind: ObstacleType, members: Vec<String>, message: String) -> Self {
-        Self { kind, members, message }
-    }
 }
 
 /// One entry of `listpaymentrequests`.

@@ -134,4 +134,9 @@ impl Warning {
     pub const fn new(kind: WarningKind, message: String) -> Self {
         Self { kind, message, members: Vec::new(), reported_by: None, reason: None, id: None }
     }
+
+    pub(crate) fn shown(self) -> keyless_api::quorum::Warning {
+        let Self { kind, message, members, reported_by, reason, id } = self;
+        keyless_api::quorum::Warning { kind: kind.as_str().to_owned(), message, members, reported_by, reason, id }
+    }
 }

@@ -1,19 +1,18 @@
 //! `listaddressbook`: the labelled addresses, a page at a time, with the authors of their labels.
 
 use bitcoin::Script;
+use keyless_api::books::{self, AddressBook};
 
 use super::paging::{Paging, one_of};
 use super::search::Word;
 use crate::args::Args;
 use crate::backend::Ctx;
-use crate::json::Value;
-use crate::table::RpcResult;
-use crate::wallet::backend::{BookEntry, Purpose};
+use crate::wallet::backend::{BookEntry, Purpose, Result};
 use crate::wallet::{params, select, shared};
 
-pub(super) async fn listaddressbook(ctx: Ctx, args: Args) -> RpcResult {
+pub(super) async fn listaddressbook(ctx: Ctx, args: Args) -> Result<AddressBook> {
     let (wallet, network, options) = (select::wallet(&ctx)?, ctx.wallets()?.network(), args.get(0));
-    let paging = Paging::read(options, &[("purpose", Some("string")), ("search", Some("string"))])?;
+    let paging = Paging::read(options)?;
     let (wanted, words) = (one_of(options, "purpose", &["receive", "send"])?, Word::all(options, network));
     let purpose = |entry: &BookEntry| entry.purpose.unwrap_or(Purpose::Send).as_str();
     let has_words =
@@ -24,10 +23,10 @@ pub(super) async fn listaddressbook(ctx: Ctx, args: Args) -> RpcResult {
         paging.select(book.map(|entry| (entry.label.to_lowercase(), purpose(&entry), entry.script)).collect());
     let mut rows = Vec::new();
     for (_, purpose, script) in entries {
-        let label = shared::label_value(wallet.as_ref(), &script).await?;
-        if let Some((address, label)) = params::address_of(&script, network).zip(label) {
-            rows.push(Value::obj().with("address", address).with("purpose", purpose).with("label", label));
+        let label = shared::label(wallet.as_ref(), &script).await?;
+        if let Some((address, label)) = params::address_text(&script, network).zip(label) {
+            rows.push(books::BookEntry { address, purpose: purpose.to_owned(), label });
         }
     }
-    Ok(Value::obj().with("addresses", rows).with("more", more))
+    Ok(AddressBook { addresses: rows, more })
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use bitcoin::{Network, OutPoint, ScriptBuf};
+use keyless_api::books::{ImportedLabels, Skipped};
 
 use super::notes::{self, MAX_NOTE_BYTES};
 use super::versions::Notes;
@@ -10,11 +11,10 @@ use crate::args::Args;
 use crate::backend::Ctx;
 use crate::error::RpcError;
 use crate::json::{self, Value};
-use crate::table::RpcResult;
 use crate::wallet::backend::{CoinState, Noted, Result};
 use crate::wallet::{params, select};
 
-pub(super) async fn exportlabels(ctx: Ctx, _args: Args) -> RpcResult {
+pub(super) async fn exportlabels(ctx: Ctx, _args: Args) -> Result<String> {
     let wallet = select::synced(&ctx).await?;
     let network = ctx.wallets()?.network();
     let record = |kind: &str, reference: String| Value::obj().with("type", kind).with("ref", reference);
@@ -141,7 +141,7 @@ impl Import {
     }
 }
 
-pub(super) async fn importlabels(ctx: Ctx, args: Args) -> RpcResult {
+pub(super) async fn importlabels(ctx: Ctx, args: Args) -> Result<ImportedLabels> {
     let wallet = select::synced(&ctx).await?;
     let mut import = Import::read(args.str(0)?, ctx.wallets()?.network())?;
     let (mut lock, mut unlock) = (Vec::new(), Vec::new());
@@ -167,10 +167,9 @@ pub(super) async fn importlabels(ctx: Ctx, args: Args) -> RpcResult {
     wallet.set_labels(changed).await?;
     wallet.lock_coins(&lock, true).await?;
     wallet.unlock_coins(Some(&unlock)).await?;
-    let skipped =
-        import.skipped.iter().map(|(reason, count)| Value::obj().with("reason", *reason).with("count", *count));
-    let out = Value::obj().with("labels", import.labels.len()).with("notes", noted).with("locked", lock.len());
-    Ok(out.with("unlocked", unlock.len()).with("skipped", Value::arr(skipped)))
+    let skipped = import.skipped.iter().map(|(reason, count)| Skipped { reason: (*reason).to_owned(), count: *count });
+    let (labels, locked, unlocked) = (import.labels.len(), lock.len(), unlock.len());
+    Ok(ImportedLabels { labels, notes: noted, locked, unlocked, skipped: skipped.collect() })
 }
 
 #[cfg(test)]

@@ -4,19 +4,18 @@
 use std::cmp::Reverse;
 
 use bitcoin::{Amount, OutPoint};
+use keyless_api::books::{Available, Coin, Coins};
 
 use super::paging::Paging;
 use super::versions::output_note;
 use crate::args::Args;
 use crate::backend::Ctx;
-use crate::json::Value;
-use crate::table::RpcResult;
-use crate::wallet::backend::CoinState;
+use crate::wallet::backend::{CoinState, Result};
 use crate::wallet::{params, select};
 
-pub(super) async fn listcoins(ctx: Ctx, args: Args) -> RpcResult {
+pub(super) async fn listcoins(ctx: Ctx, args: Args) -> Result<Coins> {
     let (wallet, network, options) = (select::synced(&ctx).await?, ctx.wallets()?.network(), args.get(0));
-    let paging = Paging::read(options, &[("locked", Some("bool"))])?;
+    let paging = Paging::read(options)?;
     let terms = wallet.fallback().map(|fallback| fallback.terms);
     let (held, _) = wallet.shared().map(|shared| shared.held_by_others()).unwrap_or_default();
     let wants_locked = options.member("locked").as_bool().unwrap_or(false);
@@ -31,19 +30,24 @@ pub(super) async fn listcoins(ctx: Ctx, args: Args) -> RpcResult {
         let (coins, more) = paging.select(coins);
         let rows = coins.into_iter().filter_map(|(Reverse(amount), coin)| {
             let script = ledger.own_output(&coin)?.script_pubkey;
-            let out = Value::obj().with("txid", coin.txid).with("vout", coin.vout).with("amount", amount);
             let confirmations = ledger.confirmations(&coin.txid)?;
-            let fallback_in = terms.as_ref().map(|terms| terms.blocks_left(u32::try_from(confirmations).unwrap_or(0)));
-            let out = out.with("confirmations", confirmations).with_opt("fallback_in", fallback_in);
-            let out = out.with("reserved", held.contains(&coin) || ledger.is_reserved(&coin));
-            let out = out.with_opt("address", params::address_of(&script, network));
-            Some(out.with_opt("label", ledger.label(&script)).with_opt("note", output_note(ledger, coin)))
+            Some(Coin {
+                txid: coin.txid.to_string(),
+                vout: coin.vout,
+                amount,
+                confirmations,
+                fallback_in: terms.as_ref().map(|terms| terms.blocks_left(u32::try_from(confirmations).unwrap_or(0))),
+                reserved: held.contains(&coin) || ledger.is_reserved(&coin),
+                address: params::address_text(&script, network),
+                label: ledger.label(&script),
+                note: output_note(ledger, coin),
+            })
         });
-        Value::obj().with("coins", Value::arr(rows)).with("more", more).with("count", count).with("total", total)
+        Coins { coins: rows.collect(), more, count, total }
     })
 }
 
-pub(super) async fn getavailablebalance(ctx: Ctx, _args: Args) -> RpcResult {
+pub(super) async fn getavailablebalance(ctx: Ctx, _args: Args) -> Result<Available> {
     let wallet = select::synced(&ctx).await?;
     let (held, unnamed) = wallet.shared().map(|shared| shared.held_by_others()).unwrap_or_default();
     select::query(wallet.as_ref(), |ledger| {
@@ -55,10 +59,6 @@ pub(super) async fn getavailablebalance(ctx: Ctx, _args: Args) -> RpcResult {
         };
         let free = balances.trusted.checked_sub(reserved + locked + unsent).unwrap_or_default();
         let unnamed = unnamed.min(free);
-        Value::obj()
-            .with("available", free - unnamed)
-            .with("reserved", reserved + unnamed)
-            .with("locked", locked)
-            .with("nonmempool", unsent)
+        Available { available: free - unnamed, reserved: reserved + unnamed, locked, nonmempool: unsent }
     })
 }

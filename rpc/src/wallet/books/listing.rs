@@ -5,6 +5,8 @@ use std::collections::{BTreeSet, HashSet};
 use std::ops::{ControlFlow, Range};
 
 use bitcoin::{Network, ScriptBuf, TxOut, Txid};
+use keyless_api::books::{Detail, Entry, History, Version};
+use keyless_api::named;
 
 use super::dates;
 use super::paging::{Paging, one_of};
@@ -13,9 +15,7 @@ use super::summary::{self, CATEGORIES, Flow, STATUSES, Summary};
 use super::versions::Notes;
 use crate::args::Args;
 use crate::backend::Ctx;
-use crate::json::Value;
-use crate::table::RpcResult;
-use crate::wallet::backend::{Ledger, Outline};
+use crate::wallet::backend::{Ledger, Outline, Result};
 use crate::wallet::{params, select};
 
 /// A word, with the addresses whose labels and the transactions whose notes contain it.
@@ -112,11 +112,10 @@ impl Filter<'_> {
     }
 }
 
-pub(super) async fn listhistory(ctx: Ctx, args: Args) -> RpcResult {
+pub(super) async fn listhistory(ctx: Ctx, args: Args) -> Result<History> {
     let wallet = select::synced(&ctx).await?;
     let (options, network) = (args.get(0), ctx.wallets()?.network());
-    let texts = ["category", "from", "search", "status", "to", "txid"].map(|name| (name, Some("string")));
-    let Paging { count, mut skip } = Paging::read(options, &[texts.as_slice(), &[("grouped", Some("bool"))]].concat())?;
+    let Paging { count, mut skip } = Paging::read(options)?;
     let is_grouped = options.member("grouped").as_bool().unwrap_or(false);
     let only = params::optional(options, "txid", params::txid_of)?;
     let (category, status) = (one_of(options, "category", CATEGORIES)?, one_of(options, "status", STATUSES)?);
@@ -150,44 +149,44 @@ pub(super) async fn listhistory(ctx: Ctx, args: Args) -> RpcResult {
             Some(txid) => _ = ledger.transaction(&txid, false).map(|found| take(found.outline(txid))),
             None => ledger.outlines(&mut take),
         }
-        Value::obj().with("transactions", rows).with("more", more)
+        History { transactions: rows, more }
     })
 }
 
 /// A transaction and its rivals, oldest first.
-fn versions(ledger: &dyn Ledger, summary: &Summary) -> Value {
+fn versions(ledger: &dyn Ledger, summary: &Summary) -> Vec<Version> {
     let rivals = summary.rivals(ledger);
     let mut all = Vec::from_iter(rivals.iter().chain([summary]));
     all.sort_by_key(|version| version.age());
-    Value::arr(all.into_iter().map(|version| {
-        let out = Value::obj().with("txid", version.txid).with("time", version.time());
-        out.with("category", version.category).with("status", version.status).with_opt("fee", version.fee)
+    Vec::from_iter(all.into_iter().map(|version| {
+        let (category, status) = (named(version.category), named(version.status));
+        Version { txid: version.txid.to_string(), time: version.time(), category, status, fee: version.fee }
     }))
 }
 
-fn row(ledger: &dyn Ledger, summary: Summary, is_grouped: bool, network: Network) -> Value {
+fn row(ledger: &dyn Ledger, summary: Summary, is_grouped: bool, network: Network) -> Entry {
     let versions = (is_grouped && !summary.tx.wallet_conflicts.is_empty()).then(|| versions(ledger, &summary));
     let notes = Notes::of(ledger, summary.txid, &summary.tx);
-    let flows = summary.flows.iter().map(|Flow { script, vout, amount }| {
-        Value::obj()
-            .with_opt("vout", *vout)
-            .with_opt("address", script.as_ref().and_then(|script| params::address_of(script, network)))
-            .with_opt("label", script.as_ref().and_then(|script| ledger.label(script)))
-            .with_opt("note", vout.and_then(|vout| notes.of_output(vout)))
-            .with("amount", *amount)
+    let flows = summary.flows.iter().map(|&Flow { ref script, vout, amount }| Detail {
+        vout,
+        address: script.as_ref().and_then(|script| params::address_text(script, network)),
+        label: script.as_ref().and_then(|script| ledger.label(script)),
+        note: vout.and_then(|vout| notes.of_output(vout)),
+        amount,
     });
-    Value::obj()
-        .with("txid", summary.txid)
-        .with("time", summary.time())
-        .with("category", summary.category)
-        .with("status", summary.status)
-        .with("confirmations", summary.tx.confirmations)
-        .with("amount", summary.net())
-        .with_opt("fee", summary.fee)
-        .with("vsize", summary.tx.tx.vsize())
-        .with("details", Value::arr(flows))
-        .with_opt("comment", notes.comment())
-        .with_opt("replaces_txid", summary.replaces)
-        .with_opt("replaced_by_txid", summary.replaced_by)
-        .with_opt("versions", versions)
+    Entry {
+        txid: summary.txid.to_string(),
+        time: summary.time(),
+        category: named(summary.category),
+        status: named(summary.status),
+        confirmations: summary.tx.confirmations,
+        amount: summary.net(),
+        fee: summary.fee,
+        vsize: summary.tx.tx.vsize(),
+        details: flows.collect(),
+        comment: notes.comment(),
+        replaces_txid: summary.replaces.map(|txid| txid.to_string()),
+        replaced_by_txid: summary.replaced_by.map(|txid| txid.to_string()),
+        versions: versions.unwrap_or_default(),
+    }
 }

@@ -1,13 +1,12 @@
 //! `setnote` and `getnotes`: notes on transactions and their outputs, with their authors.
 
 use bitcoin::OutPoint;
+use keyless_api::books::Note;
 
 use super::versions::{self, Notes};
 use crate::args::Args;
 use crate::backend::Ctx;
 use crate::error::RpcError;
-use crate::json::Value;
-use crate::table::RpcResult;
 use crate::wallet::backend::{Ledger, Noted, Result, WalletHandle};
 use crate::wallet::select;
 
@@ -36,7 +35,7 @@ fn unknown_transaction() -> RpcError {
     RpcError::invalid_address_or_key("Invalid or non-wallet transaction id")
 }
 
-pub(super) async fn setnote(ctx: Ctx, args: Args) -> RpcResult {
+pub(super) async fn setnote(ctx: Ctx, args: Args) -> Result<()> {
     let wallet = select::synced(&ctx).await?;
     let (txid, text) = (args.txid(0, "txid")?, args.str(1)?);
     if text.len() > MAX_NOTE_BYTES {
@@ -47,11 +46,11 @@ pub(super) async fn setnote(ctx: Ctx, args: Args) -> RpcResult {
     match select::query(wallet.as_ref(), |ledger| [whole, subject].map(|noted| exists(ledger, noted)))? {
         [false, _] => Err(unknown_transaction()),
         [_, false] => Err(RpcError::invalid_parameter("Invalid parameter, vout index out of bounds")),
-        _ => write(wallet.as_ref(), vec![(subject, text.to_owned())]).await.map(|()| Value::Null),
+        _ => write(wallet.as_ref(), vec![(subject, text.to_owned())]).await,
     }
 }
 
-pub(super) async fn getnotes(ctx: Ctx, args: Args) -> RpcResult {
+pub(super) async fn getnotes(ctx: Ctx, args: Args) -> Result<Vec<Note>> {
     let wallet = select::synced(&ctx).await?;
     let txid = args.txid(0, "txid")?;
     let notes = select::query(wallet.as_ref(), |ledger| {
@@ -65,9 +64,7 @@ pub(super) async fn getnotes(ctx: Ctx, args: Args) -> RpcResult {
             None => None,
         };
         let (author, time) = origin.map(|origin| (origin.author, origin.time)).unzip();
-        rows.push(
-            Value::obj().with_opt("vout", vout).with("text", text).with_opt("author", author).with_opt("time", time),
-        );
+        rows.push(Note { vout, text, author, time });
     }
-    Ok(Value::Arr(rows))
+    Ok(rows)
 }

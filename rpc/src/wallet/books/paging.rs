@@ -4,7 +4,7 @@ use crate::args;
 use crate::error::RpcError;
 use crate::json::Value;
 use crate::wallet::backend::Result;
-use crate::wallet::params::{self, MemberType};
+use crate::wallet::params;
 
 const DEFAULT_COUNT: u32 = 20;
 const MAX_COUNT: u32 = 10_000;
@@ -15,9 +15,7 @@ pub(super) struct Paging {
 }
 
 impl Paging {
-    /// Also checks the types of the `other` options, and refuses unknown ones.
-    pub(super) fn read(options: &Value, other: &[(&str, MemberType)]) -> Result<Self> {
-        params::check_options(options, &[&[("count", Some("number")), ("skip", Some("number"))], other].concat())?;
+    pub(super) fn read(options: &Value) -> Result<Self> {
         let count = params::optional(options, "count", args::int_of::<u32>)?.unwrap_or(DEFAULT_COUNT);
         if count > MAX_COUNT {
             return Err(RpcError::invalid_parameter(format!("Invalid count, must be at most {MAX_COUNT}")));

@@ -6,6 +6,7 @@
 use std::ops::Range;
 
 use bitcoin::{Network, SignedAmount, Txid};
+use keyless_api::books::Statement;
 
 use super::dates;
 use super::summary::{Summary, can_confirm};
@@ -13,11 +14,8 @@ use super::versions::Notes;
 use crate::amount;
 use crate::args::Args;
 use crate::backend::Ctx;
-use crate::json::Value;
-use crate::table::RpcResult;
-use crate::wallet::backend::Ledger;
+use crate::wallet::backend::{Ledger, Result};
 use crate::wallet::entries::{minus, plus};
-use crate::wallet::manage::with_warnings;
 use crate::wallet::{params, select};
 
 const HEADER: &str = "Date (UTC),Transaction,Type,Address,Label,Note,Amount (BTC),Balance (BTC)\r\n";
@@ -97,7 +95,7 @@ impl Period {
     }
 }
 
-pub(super) async fn exporthistory(ctx: Ctx, args: Args) -> RpcResult {
+pub(super) async fn exporthistory(ctx: Ctx, args: Args) -> Result<Statement> {
     let wallet = select::synced(&ctx).await?;
     let network = ctx.wallets()?.network();
     let times = dates::range(args.opt_str(0)?, args.opt_str(1)?)?;
@@ -105,11 +103,11 @@ pub(super) async fn exporthistory(ctx: Ctx, args: Args) -> RpcResult {
     let earlier_warning = wallet.balance_warning();
     let statement = select::query(wallet.as_ref(), |ledger| {
         let period = Period::read(ledger, &times);
-        let (csv, closing) = period.rows(ledger, network);
-        let out = Value::obj().with("opening_balance", period.opening).with("closing_balance", closing);
-        out.with("unconfirmed", period.unconfirmed).with("csv", csv)
+        let (csv, closing_balance) = period.rows(ledger, network);
+        let (opening_balance, unconfirmed) = (period.opening, period.unconfirmed);
+        Statement { opening_balance, closing_balance, unconfirmed, csv, warnings: Vec::new() }
     })?;
-    Ok(with_warnings(statement, wallet.balance_warning().or(earlier_warning).as_slice()))
+    Ok(Statement { warnings: Vec::from_iter(wallet.balance_warning().or(earlier_warning)), ..statement })
 }
 
 #[cfg(test)]

@@ -1,8 +1,9 @@
 //! Addresses and labels.
 
-use super::*;
+use crate::declaration::prelude::*;
+use crate::wallet::{addresses, groupings, unavailable};
 
-const ADDRESS_TYPE: Param = param("address_type", "\"legacy\", \"p2sh-segwit\", \"bech32\" or \"bech32m\".");
+const ADDRESS_TYPE: Param = opt("address_type", Kind::Str, "\"legacy\", \"p2sh-segwit\", \"bech32\" or \"bech32m\".");
 
 /// What is known about a script, both for an address and for the script that it wraps.
 const SCRIPT: &[Field] = &[
@@ -38,7 +39,7 @@ const ADDRESS_INFO: &[Field] = &[
         "The wrapped script, if that has an address of its own.",
         &[
             inline(SCRIPT),
-            field("embedded", Shape::Plain(Kind::Obj), "A further wrapped script, in the same form.").optional(),
+            field("embedded", Shape::AnyObject, "A further wrapped script, in the same form.").optional(),
             string("address", "The wrapped script's address."),
             hex("scriptPubKey", "The wrapped script."),
         ],
@@ -60,40 +61,55 @@ const GROUPED_ADDRESS: Shape = Shape::Tuple(&[
     string("", "Its label, if it has one.").optional(),
 ]);
 
-pub(super) const PAGES: &[Page] = &[
-    page("getnewaddress")
-        .details(&["The address comes from a pool that the quorum confirms in advance. If the pool is empty and too \
-                    few members are online to refill it, the call fails with error -12."])
-        .params(&[
-            param("label", "The label to file the address under.").default("\"\""),
-            ADDRESS_TYPE.default("-addresstype"),
+pub(super) const METHODS: &[Declaration] = &[
+    core("getnewaddress", Payer, Quick, answer!(addresses::getnewaddress))
+        .about(&[
+            "Hands out an unused receiving address.",
+            "The address comes from a pool that the quorum confirms in advance. If the pool is empty and too few \
+             members are online to refill it, the call fails with error -12.",
+        ])
+        .params(params![
+            opt("label", Kind::Str, "The label to file the address under.").text().default("\"\""),
+            ADDRESS_TYPE.text().default("-addresstype"),
         ])
         .returns(&[string("", "The address.")])
         .examples(&["[]", r#"["invoices","bech32m"]"#]),
-    page("getrawchangeaddress")
-        .details(&["Do not give this address to a payer: the wallet treats what it receives as change."])
-        .params(&[ADDRESS_TYPE.default("-changetype, or else -addresstype")])
+    core("getrawchangeaddress", Payer, Quick, answer!(addresses::getrawchangeaddress))
+        .about(&[
+            "Hands out an unused change address for a transaction that you build yourself.",
+            "Do not give this address to a payer: the wallet treats what it receives as change.",
+        ])
+        .params(params![ADDRESS_TYPE.default("-changetype, or else -addresstype"),])
         .returns(&[string("", "The address.")]),
-    page("getaddressinfo")
-        .params(&[param("address", "Any address of this network. It need not belong to the wallet.")])
+    core("getaddressinfo", Viewer, Quick, answer!(addresses::getaddressinfo))
+        .about(&["Decodes an address and shows what the wallet knows about it."])
+        .params(params![req("address", Kind::Str, "Any address of this network. It need not belong to the wallet."),])
         .returns(&[record(ADDRESS_INFO)])
         .examples(&[r#"["<address>"]"#]),
-    page("setlabel")
-        .params(&[
-            param("address", "An address of this wallet or of a recipient."),
-            param("label", "The new label, for all members. \"*\" is not allowed."),
+    core("setlabel", Payer, Quick, answer!(addresses::setlabel))
+        .about(&["Gives an address a label."])
+        .params(params![
+            req("address", Kind::Str, "An address of this wallet or of a recipient."),
+            req("label", Kind::Str, "The new label, for all members. \"*\" is not allowed.").text(),
         ])
         .examples(&[r#"["<address>","invoices"]"#]),
-    page("listlabels")
-        .params(&[param(
-            "purpose",
-            "\"receive\" for labels on the wallet's own addresses, \"send\" for labels on those of recipients.",
-        )
-        .default("all labels")])
+    core("listlabels", Viewer, Quick, answer!(addresses::listlabels))
+        .about(&["Lists the labels in the address book."])
+        .params(params![
+            opt(
+                "purpose",
+                Kind::Str,
+                "\"receive\" for labels on the wallet's own addresses, \"send\" for labels on those of recipients."
+            )
+            .default("all labels"),
+        ])
         .returns(&[strings("", "The labels, sorted.")])
         .examples(&["[]", r#"["receive"]"#]),
-    page("getaddressesbylabel")
-        .params(&[param("label", "The label. The call fails with error -11 if no address has it.")])
+    core("getaddressesbylabel", Viewer, Quick, answer!(addresses::getaddressesbylabel))
+        .about(&["Lists the addresses that have a label."])
+        .params(params![
+            req("label", Kind::Str, "The label. The call fails with error -11 if no address has it.").text(),
+        ])
         .returns(&[field(
             "",
             Shape::Map(&object(
@@ -104,12 +120,16 @@ pub(super) const PAGES: &[Page] = &[
             "",
         )])
         .examples(&[r#"["invoices"]"#]),
-    page("listaddressgroupings")
-        .details(&["Two addresses are in one group if a transaction spent from both, or spent from one and sent its \
-                    change to the other."])
+    core("listaddressgroupings", Viewer, Quick, answer!(groupings::listaddressgroupings))
+        .about(&[
+            "Groups the wallet's addresses that past transactions show to have one owner.",
+            "Two addresses are in one group if a transaction spent from both, or spent from one and sent its change \
+             to the other.",
+        ])
         .returns(&[array(&[list("", "One group.", &[field("", GROUPED_ADDRESS, "")])])]),
-    page("walletdisplayaddress")
-        .params(&[param("address", "The address to display.")])
-        .always_fails()
+    core("walletdisplayaddress", Administrator, Quick, answer!(unavailable::walletdisplayaddress))
+        .about(&["Not available: a threshold wallet has no hardware signer to display an address on."])
+        .params(params![req("address", Kind::Str, "The address to display."),])
+        .returns(&[])
         .examples(&[r#"["<address>"]"#]),
 ];

@@ -1,6 +1,8 @@
 //! The wallet's transactions.
 
-use super::*;
+use super::common::*;
+use crate::declaration::prelude::*;
+use crate::wallet::{coins, history, pruned};
 
 /// One output that the wallet paid or received.
 const ENTRY: &[Field] = &[
@@ -42,43 +44,58 @@ const TRANSACTION: &[Field] = &[
 
 const ENTRIES: &[Field] = &[record(&[inline(ENTRY), inline(TRANSACTION)])];
 
-pub(super) const PAGES: &[Page] = &[
-    page("listtransactions")
-        .details(&["Each entry is one output that the wallet paid or received, so a transaction can have several. \
-                    Change is left out."])
-        .params(&[
-            param("label", "List only payments received on addresses with this label. \"*\" lists everything.")
-                .default("\"*\""),
-            param("count", "The most entries to return.").default("10"),
-            param("skip", "How many of the newest entries to skip.").default("0"),
+pub(super) const METHODS: &[Declaration] = &[
+    core("listtransactions", Viewer, Quick, answer!(history::listtransactions))
+        .about(&[
+            "Lists the latest incoming and outgoing payments.",
+            "Each entry is one output that the wallet paid or received, so a transaction can have several. Change is \
+             left out.",
+        ])
+        .params(params![
+            opt(
+                "label",
+                Kind::Str,
+                "List only payments received on addresses with this label. \"*\" lists everything."
+            )
+            .text()
+            .default("\"*\""),
+            opt("count", Kind::Num, "The most entries to return.").default("10"),
+            opt("skip", Kind::Num, "How many of the newest entries to skip.").default("0"),
             INCLUDE_WATCHONLY,
         ])
         .returns(&[list("", "Oldest first.", ENTRIES)])
         .examples(&["[]", r#"["*",50,100]"#]),
-    page("listsinceblock")
-        .details(&["Unconfirmed transactions are included. To follow the wallet, pass each answer's \"lastblock\" to \
-                    the next call. If that block has left the chain, the list starts at the fork point."])
-        .params(&[
-            param("blockhash", "List what happened after this block.").default("the whole history"),
-            param(
+    core("listsinceblock", Viewer, Quick, answer!(history::listsinceblock))
+        .about(&[
+            "Lists the payments since a block, and those that a reorganization removed.",
+            "Unconfirmed transactions are included. To follow the wallet, pass each answer's \"lastblock\" to the \
+             next call. If that block has left the chain, the list starts at the fork point.",
+        ])
+        .params(params![
+            opt("blockhash", Kind::Str, "List what happened after this block.").text().default("the whole history"),
+            opt(
                 "target_confirmations",
-                "The depth of the block returned as \"lastblock\"; 1 is the tip. It does not filter the list.",
+                Kind::Num,
+                "The depth of the block returned as \"lastblock\"; 1 is the tip. It does not filter the list."
             )
             .default("1"),
             INCLUDE_WATCHONLY,
-            param(
+            opt(
                 "include_removed",
-                "Return \"removed\". This needs the disconnected blocks, which a pruned node may lack.",
+                Kind::Bool,
+                "Return \"removed\". This needs the disconnected blocks, which a pruned node may lack."
             )
             .default("true"),
-            param("include_change", "Also list change outputs.").default("false"),
-            param("label", "List only payments received on addresses with this label.").default("everything"),
+            opt("include_change", Kind::Bool, "Also list change outputs.").default("false"),
+            opt("label", Kind::Str, "List only payments received on addresses with this label.")
+                .text()
+                .default("everything"),
         ])
         .returns(&[record(&[
             list("transactions", "One entry for each output paid or received.", ENTRIES),
             field(
                 "removed",
-                Shape::Plain(Kind::Arr),
+                Shape::AnyArray,
                 "With include_removed: entries from the blocks that a reorganization disconnected, in the same form. \
                  One that was confirmed again is in both lists.",
             )
@@ -86,11 +103,13 @@ pub(super) const PAGES: &[Page] = &[
             hex("lastblock", "The block hash to pass to the next call."),
         ])])
         .examples(&["[]", r#"["<blockhash>",6]"#]),
-    page("gettransaction")
-        .params(&[
-            param("txid", "The ID of a transaction of this wallet."),
+    core("gettransaction", Viewer, Quick, answer!(history::gettransaction))
+        .usually_brief()
+        .about(&["Shows one transaction of the wallet."])
+        .params(params![
+            req("txid", Kind::Str, "The ID of a transaction of this wallet."),
             INCLUDE_WATCHONLY,
-            param("verbose", "Add the \"decoded\" field.").default("false"),
+            opt("verbose", Kind::Bool, "Add the \"decoded\" field.").default("false"),
         ])
         .returns(&[record(&[
             amount("amount", "The net effect on the wallet in BTC, without the fee."),
@@ -100,37 +119,53 @@ pub(super) const PAGES: &[Page] = &[
             hex("hex", "The serialized transaction."),
             field(
                 "decoded",
-                Shape::Plain(Kind::Obj),
+                Shape::AnyObject,
                 "With verbose: the result of decoderawtransaction, with \"ischange\": true on change outputs.",
             )
             .optional(),
             LAST_PROCESSED_BLOCK,
         ])])
         .examples(&[r#"["<txid>"]"#]),
-    page("abandontransaction")
-        .details(&["The transaction must be in neither a block nor the mempool. Its signatures stay valid: anyone \
-                    who has a copy can still broadcast it."])
-        .params(&[param("txid", "The transaction to give up.")])
+    core("abandontransaction", Payer, Quick, answer!(history::abandontransaction))
+        .about(&[
+            "Gives up an unconfirmed transaction, so that its coins can be spent again.",
+            "The transaction must be in neither a block nor the mempool. Its signatures stay valid: anyone who has a \
+             copy can still broadcast it.",
+        ])
+        .params(params![req("txid", Kind::Hex, "The transaction to give up."),])
         .examples(&[r#"["<txid>"]"#]),
-    page("importprunedfunds")
-        .details(&["Use this on a pruned node that cannot rescan the block. The transaction must pay an address that \
-                    the wallet already has."])
-        .params(&[
-            param("rawtransaction", "The serialized transaction, in hex."),
-            param("txoutproof", "The proof that it is in a block of the active chain, from gettxoutproof."),
+    core("importprunedfunds", Administrator, Quick, answer!(pruned::importprunedfunds))
+        .about(&[
+            "Adds a confirmed transaction to the wallet, with a proof in place of a rescan.",
+            "Use this on a pruned node that cannot rescan the block. The transaction must pay an address that the \
+             wallet already has.",
+        ])
+        .params(params![
+            req("rawtransaction", Kind::Hex, "The serialized transaction, in hex."),
+            req("txoutproof", Kind::Hex, "The proof that it is in a block of the active chain, from gettxoutproof."),
         ])
         .examples(&[r#"["<hex>","<proof>"]"#]),
-    page("removeprunedfunds")
-        .details(&["This undoes importprunedfunds. The wallet's balance changes accordingly."])
-        .params(&[param("txid", "The transaction to remove.")])
+    core("removeprunedfunds", Administrator, Quick, answer!(pruned::removeprunedfunds))
+        .about(&[
+            "Removes a transaction from the wallet's records.",
+            "This undoes importprunedfunds. The wallet's balance changes accordingly.",
+        ])
+        .params(params![req("txid", Kind::Hex, "The transaction to remove."),])
         .examples(&[r#"["<txid>"]"#]),
-    page("simulaterawtransaction")
-        .details(&["Nothing is signed, stored or broadcast."])
-        .params(&[
-            param("rawtxs", "The transactions in hex, parents before children. The call fails if this is omitted.")
-                .contents(HEXES),
-            OPTIONS,
-            INCLUDE_WATCHONLY,
+    core("simulaterawtransaction", Viewer, Quick, answer!(coins::simulaterawtransaction))
+        .about(&[
+            "Works out how some transactions would change the wallet's balance.",
+            "Nothing is signed, stored or broadcast.",
+        ])
+        .params(params![
+            opt(
+                "rawtxs",
+                Kind::Arr,
+                "The transactions in hex, parents before children. The call fails if this is omitted."
+            )
+            .oneline("[\"rawtx\",...]")
+            .contents(HEXES),
+            OPTIONS.inner(params![INCLUDE_WATCHONLY,]),
         ])
         .returns(&[record(&[amount("balance_change", "The change in BTC; negative if the wallet would lose coins.")])])
         .examples(&[r#"[["<hex>"]]"#]),

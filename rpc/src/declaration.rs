@@ -1,0 +1,192 @@
+//! The one declaration of a method: its role, effect, handler, arguments and help.
+//!
+//! The server, `help`, the reference and `keyless-cli` read it, and the console asks the server. The released rows of
+//! [`crate::table`] are derived from it.
+
+mod answer;
+mod common;
+mod param;
+
+use keyless_api::shape::{Field, Shape, field};
+
+pub(crate) use self::answer::{Answer, AnswerFn, Reply, answer, results_of, through_traits};
+pub(crate) use self::param::{Param, Params, params};
+use crate::table::{Category, Handler, Method};
+
+/// The imports of a module that declares methods.
+pub(crate) mod prelude {
+    pub(crate) use keyless_api::shape::*;
+
+    pub(crate) use super::Effect::*;
+    pub(crate) use super::Role::*;
+    pub(crate) use super::common::*;
+    pub(crate) use super::param::{opt, req};
+    pub(crate) use super::{Declaration, Param, answer, core, kernel, node, own, params};
+    pub(crate) use crate::table::{Category, Kind};
+}
+
+/// A role of `-rpcrole`. An administrator may call every method, and every role may call a viewer's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Role {
+    /// Changes nothing, names no file and starts no scan.
+    Viewer,
+    /// Asks for signatures, or changes addresses, coins and labels. The members' policies still decide what is signed.
+    Payer,
+    /// Answers requests, or stops all signing.
+    Approver,
+    Administrator,
+}
+
+impl Role {
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Viewer => "viewer",
+            Self::Payer => "payer",
+            Self::Approver => "approver",
+            Self::Administrator => "administrator",
+        }
+    }
+}
+
+/// Whether a call waits, and whether it broadcasts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Effect {
+    /// Neither.
+    Quick,
+    /// It can wait for other members or for the chain, so `keyless-cli` shows its progress.
+    Waits,
+    /// It can put a transaction into the mempool, so its reply waits for the block of `-automine`.
+    Broadcasts,
+    WaitsAndBroadcasts,
+}
+
+impl Effect {
+    pub(crate) const fn waits(self) -> bool {
+        matches!(self, Self::Waits | Self::WaitsAndBroadcasts)
+    }
+
+    pub(crate) const fn broadcasts(self) -> bool {
+        matches!(self, Self::Broadcasts | Self::WaitsAndBroadcasts)
+    }
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct Declaration {
+    pub method: Method,
+    /// The role that may call it.
+    pub role: Role,
+    pub effect: Effect,
+    /// `None` if Core's handler answers.
+    pub answer: Option<AnswerFn>,
+    /// It becomes a task only once it has to wait.
+    pub is_usually_brief: bool,
+    /// The summary, and further paragraphs.
+    pub about: &'static [&'static str],
+    pub params: &'static [Param],
+    /// The forms of the result, each named by its condition. Empty if the method always fails, and `None` if the help
+    /// has no sections.
+    pub results: Option<&'static [Field]>,
+    /// Describes a result that is no object.
+    pub result_note: &'static str,
+    /// The `params` of example requests: a JSON array, or an object for named arguments.
+    pub examples: &'static [&'static str],
+}
+
+/// A method that Core's handler answers and explains.
+pub(crate) const fn kernel(name: &'static str, category: Category, role: Role, effect: Effect) -> Declaration {
+    Declaration {
+        method: Method::kernel(name, category, &[]),
+        role,
+        effect,
+        answer: None,
+        is_usually_brief: false,
+        about: &[],
+        params: &[],
+        results: None,
+        result_note: "",
+        examples: &["[]"],
+    }
+}
+
+/// A method of the node that is answered here.
+pub(crate) const fn node(name: &'static str, group: Category, role: Role, effect: Effect, by: Answer) -> Declaration {
+    let mut declared = kernel(name, group, role, effect);
+    (declared.method.handler, declared.answer) = (Handler::Local(by.released), Some(by.call));
+    declared
+}
+
+/// A method of Core's wallet. Its result is null unless [`Declaration::returns`] describes it.
+pub(crate) const fn core(name: &'static str, role: Role, effect: Effect, by: Answer) -> Declaration {
+    const NULL: &[Field] = &[field("", Shape::Null, "")];
+    node(name, Category::Wallet, role, effect, by).returns(NULL)
+}
+
+/// A method that Keyless adds. The type that its handler returns describes its result.
+pub(crate) const fn own(name: &'static str, role: Role, effect: Effect, by: Answer) -> Declaration {
+    assert!(!by.results.is_empty(), "the handler must return a type of keyless-api");
+    node(name, Category::Wallet, role, effect, by).returns(by.results).ours()
+}
+
+impl Declaration {
+    pub(crate) const fn about(mut self, paragraphs: &'static [&'static str]) -> Self {
+        (self.method.summary, self.about) = (paragraphs[0], paragraphs);
+        self
+    }
+
+    pub(crate) const fn params(mut self, Params(params, args): Params) -> Self {
+        (self.params, self.method.args) = (params, args);
+        self
+    }
+
+    pub(crate) const fn returns(self, results: &'static [Field]) -> Self {
+        Self { results: Some(results), ..self }
+    }
+
+    pub(crate) const fn returning(self, result_note: &'static str) -> Self {
+        Self { result_note, ..self }
+    }
+
+    pub(crate) const fn examples(self, examples: &'static [&'static str]) -> Self {
+        Self { examples, ..self }
+    }
+
+    pub(crate) const fn category(mut self, category: Category) -> Self {
+        self.method.category = category;
+        self
+    }
+
+    pub(crate) const fn ours(mut self) -> Self {
+        self.method.new = true;
+        self
+    }
+
+    /// Core's handler answers it on the thread that read the request.
+    pub(crate) const fn brief(self) -> Self {
+        Self { method: self.method.brief(), ..self }
+    }
+
+    pub(crate) const fn usually_brief(self) -> Self {
+        Self { is_usually_brief: true, ..self }
+    }
+}
+
+/// Methods under their heading in the reference.
+pub(crate) type Group = (&'static str, &'static [Declaration]);
+
+pub(crate) const fn count(groups: &[Group]) -> usize {
+    if let [first, rest @ ..] = groups { first.1.len() + count(rest) } else { 0 }
+}
+
+/// The released rows of these groups. `N` is their [`count`].
+pub(crate) const fn rows<const N: usize>(mut groups: &[Group]) -> [Method; N] {
+    let (mut rows, mut filled) = ([Method::kernel("", Category::Hidden, &[]); N], 0);
+    while let [(_, group), rest @ ..] = groups {
+        let mut index = 0;
+        while index < group.len() {
+            rows[filled + index] = group[index].method;
+            index += 1;
+        }
+        (groups, filled) = (rest, filled + index);
+    }
+    rows
+}
