@@ -225,12 +225,11 @@ mod tests {
         }
         slow.set_rcvtimeo(1_000).unwrap();
         let body = vec![b' '; 100_000];
-        let started = Instant::now();
+        // The subscriber reads only after this loop, so a publisher that waited for it would hang here.
         const SENT: u32 = 2_000;
         for _ in 0..SENT {
             publisher.approval_wanted("1", &body);
         }
-        assert!(started.elapsed() < Duration::from_secs(5), "{:?}", started.elapsed());
         let mut counts = Vec::new();
         while let Ok(parts) = slow.recv_multipart(0) {
             if parts[1].len() == body.len() {

@@ -76,12 +76,10 @@ impl Node {
         }
     }
 
-    /// The reason, and how long it took to come.
-    pub async fn down(&mut self, peer: PeerId) -> (DownReason, Duration) {
-        let start = Instant::now();
+    pub async fn down(&mut self, peer: PeerId) -> DownReason {
         loop {
             match self.next().await {
-                Event::Down(down, reason) if down == peer => return (reason, start.elapsed()),
+                Event::Down(down, reason) if down == peer => return reason,
                 _ => {}
             }
         }

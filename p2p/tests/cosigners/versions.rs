@@ -64,7 +64,7 @@ async fn optional_fields_and_frames_of_a_later_version_are_skipped() {
     later.say(&[hello, frame(0xf0, b"optional"), frame(2, &[0; 20]), payload(b"after them")].concat()).await;
     assert_eq!(node.frame(later_id).await, b"after them");
     later.say(&frame(0x70, b"required")).await;
-    assert_eq!(node.down(later_id).await.0, DownReason::BadFrame("unknown kind of frame".to_owned()));
+    assert_eq!(node.down(later_id).await, DownReason::BadFrame("unknown kind of frame".to_owned()));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -375,9 +375,11 @@ async fn slow_senders_do_not_delay_others() {
         stream.write_all(b"POST / HTTP/1.1\r\nContent-Length: 1000000\r\n\r\nx").await.unwrap();
         slow.push(stream);
     }
-    let before = tokio::time::Instant::now();
     assert_eq!(running.post(r#"{"method":"getblockcount","id":1}"#).await.status, 200);
-    assert!(before.elapsed() < Duration::from_millis(500), "{:?}", before.elapsed());
+    for stream in &slow {
+        let unanswered = stream.try_read(&mut [0]).is_err_and(|error| error.kind() == std::io::ErrorKind::WouldBlock);
+        assert!(unanswered, "the call was answered only after a slow sender was dropped");
+    }
     let batch = format!("[{}]", vec![r#"{"method":"getblockcount","id":1}"#; 10_000].join(","));
     assert_eq!(running.post(&batch).await.body.matches("\"result\":7").count(), 10_000);
     drop(slow);

@@ -83,5 +83,6 @@ fn a_member_reports_a_full_disk_and_recovers_when_space_is_freed() {
     let member = &quorum.members[0];
     member.call("walletpassphrase", json!(["words", 600]));
     assert_eq!(member.call("verifyauditlog", json!([]))["valid"], true);
-    member.call("sendtoaddress", json!([address, 1]));
+    // Another amount: after a kill, the same one may count as a retry and return the earlier payment.
+    member.call("sendtoaddress", json!([address, 2]));
 }

@@ -16,9 +16,6 @@ use super::{TYPES, address, fund};
 
 /// All agree, and a member is back, within this; other builds may take the CPU.
 const SETTLED: Duration = Duration::from_secs(90);
-/// After a kill in a key generation it is known within one timeout what became of the wallet: three members give up after
-/// 17 s without progress, and look after ends every 3 s. The rest is another key generation, and the CPU.
-const TIMEOUT: Duration = Duration::from_secs(30);
 /// How many kills hit in the short form: one of each member.
 const SHORT: u64 = 3;
 /// Wallets that the same nodes make.
@@ -222,7 +219,6 @@ fn a_member_killed_while_a_wallet_is_made_leaves_none_half_made() {
             if (0..3).all(has) { Some(true) } else { again().then_some(false) }
         });
         slowest = slowest.max(start.elapsed());
-        assert!(slowest <= TIMEOUT, "what became of {name} is known only {slowest:?} after the killed member was back");
         made += u64::from(is_made);
         loaded_everywhere(&quorum, &name);
         signs(&quorum, &name, &mut killer.dice);

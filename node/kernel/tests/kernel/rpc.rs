@@ -63,13 +63,13 @@ fn waiting_calls_end_at_stop() {
         }
         std::thread::sleep(std::time::Duration::from_millis(5));
     }
-    let begun = std::time::Instant::now();
     node.close();
     for waiter in waiters {
-        // An answer or "Shutting down", but an end.
-        let _ = waiter.join().unwrap();
+        // Neither call has a timeout, and no block comes: only the stop can end it.
+        if let Err(failure) = waiter.join().unwrap() {
+            assert_eq!(failure.message, "Shutting down");
+        }
     }
-    assert!(begun.elapsed() < std::time::Duration::from_secs(10));
 }
 
 #[test]

@@ -9,7 +9,9 @@ use futures::io::AsyncWriteExt as _;
 use tokio::time::{Instant, sleep};
 
 use self::shaped::{Member, pair};
-use crate::cosigners::limits::{EVENT_QUEUE, MAX_FRAME_BYTES, MAX_PARTIAL_FRAMES, PING_INTERVAL, SMALL_FRAME_BYTES};
+use crate::cosigners::limits::{
+    ACK_DELAY, EVENT_QUEUE, MAX_FRAME_BYTES, MAX_PARTIAL_FRAMES, PING_INTERVAL, SMALL_FRAME_BYTES,
+};
 use crate::cosigners::wire::{Control, bad};
 use crate::cosigners::{DownReason, Event, FrameGroup};
 
@@ -145,6 +147,22 @@ async fn more_groups_than_slots_all_arrive_beside_a_flood_of_small_frames() {
         }
         marks.sort_unstable();
         assert!(marks.iter().copied().eq(0..groups), "{marks:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn small_frames_wait_for_no_acknowledgement() {
+    for extended in [true, false] {
+        let (mut one, mut other) = pair(2, 1_000, extended);
+        sleep(ms(500)).await;
+        for mark in 0..200 {
+            let began = Instant::now();
+            one.send(&other, None, mark, 300);
+            assert_eq!(other.frame().await, (mark, 300));
+            other.send(&one, None, mark, 300);
+            assert_eq!(one.frame().await, (mark, 300));
+            assert!(began.elapsed() < ACK_DELAY, "{:?}", began.elapsed());
+        }
     }
 }
 

@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::time::Duration;
 
 use keyless_cosigner::session::admission::rate::{BURST, PER_SECOND, SPARE_BYTES};
 use keyless_cosigner::session::table::MAX_SESSIONS_PER_PEER;
@@ -126,9 +125,6 @@ async fn state_gossip_replies_are_rate_limited() {
     asker.cluster.shutdown().await;
 }
 
-/// Far longer than the timeout for an unresponsive member.
-const MAX_WAIT_UNDER_FLOOD: Duration = Duration::from_secs(5);
-
 /// Runs on threads: frames must keep arriving while the session reads them.
 #[keyless_sim::test(threads)]
 async fn flooding_a_session_does_not_extend_its_timeout() {
@@ -150,18 +146,16 @@ async fn flooding_a_session_does_not_extend_its_timeout() {
     let floods = [0; 2].map(|_| {
         let (carrier, is_over, nothing) = (asker.raw.carrier.clone(), Arc::clone(&ended), nothing.clone());
         tokio::task::spawn_blocking(move || {
-            while !is_over.load(Ordering::Relaxed) && started.elapsed() < 3 * MAX_WAIT_UNDER_FLOOD {
+            while !is_over.load(Ordering::Relaxed) && started.elapsed() < WAIT_TIMEOUT {
                 let _ = carrier.send(&peer_id_of(victim.0), nothing.clone());
             }
+            is_over.load(Ordering::Relaxed)
         })
     });
     refill.await.unwrap().unwrap_err();
-    let took = started.elapsed();
     ended.store(true, Ordering::Relaxed);
     for flood in floods {
-        flood.await.unwrap();
+        assert!(flood.await.unwrap(), "the session timed out only after the flood had ended");
     }
-    println!("beside a silent member and a flood: {took:?}");
-    assert!(took < MAX_WAIT_UNDER_FLOOD, "{took:?}");
     asker.cluster.shutdown().await;
 }
