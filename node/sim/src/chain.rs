@@ -473,7 +473,7 @@ impl ChainView for FakeChain {
     }
 
     fn scripts(&self) -> Arc<dyn ScriptEngine> {
-        Arc::new(keyless_kernel::scripts::CoreScripts::without_node().expect("the script engine starts"))
+        Arc::new(crate::engine::LazyEngine)
     }
 
     fn mempool(&self) -> Vec<MempoolEntry> {

@@ -93,6 +93,14 @@ impl Node {
         Self::start(chain, dir, options, None).await
     }
 
+    /// The same with wallet `w`, which has a mature coin of each address type.
+    pub async fn funded(chain: &Arc<FakeChain>) -> Self {
+        let node = Self::embedded(chain).await;
+        node.create("w").await.unwrap();
+        fund(chain, &node.wallet("w")).await;
+        node
+    }
+
     pub async fn start(chain: &Arc<FakeChain>, dir: TempDir, options: WalletOptions, hub: Option<&Hub>) -> Self {
         crate::errors::record();
         let env = environment();

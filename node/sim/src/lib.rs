@@ -7,6 +7,7 @@
 pub mod chain;
 pub mod cluster;
 pub mod disk;
+mod engine;
 pub mod entropy;
 pub mod errors;
 pub mod links;

@@ -31,6 +31,11 @@ pub fn seed() -> u64 {
     std::env::var("KEYLESS_SEED").map_or(DEFAULT_SEED, |seed| seed.parse().expect("KEYLESS_SEED is a number"))
 }
 
+/// A test's size: `full` under `contrib/long sizes`, else `short`.
+pub fn size<T>(short: T, full: T) -> T {
+    if std::env::var_os("KEYLESS_FULL_SIZE").is_some() { full } else { short }
+}
+
 /// Runs a test's scenario in virtual time under [`seed`].
 pub fn simulate<T: Send>(scenario: impl AsyncFnOnce() -> T + Send) -> T {
     simulate_seed(seed(), scenario)
@@ -52,9 +57,8 @@ pub fn replay_hint(seed: u64) -> String {
 
 /// Runs a scenario in virtual time, and returns the panic if it or any task that it spawned has one.
 pub fn try_seed<T: Send>(seed: u64, scenario: impl AsyncFnOnce() -> T + Send) -> std::thread::Result<T> {
-    // The first user of these contexts randomizes them. That must not be a simulation, or its first run would differ.
+    // The first user of this context randomizes it. That must not be a simulation, or its first run would differ.
     let _ = &**bitcoin::secp256k1::SECP256K1;
-    keyless_kernel::scripts::CoreScripts::without_node().expect("the script engine starts");
     // A simulated disk needs no real syncs.
     if Path::new(MEMORY_DISK).is_dir() {
         let _ = tempfile::env::override_temp_dir(Path::new(MEMORY_DISK));

@@ -15,7 +15,7 @@ use keyless_wallet::WalletOptions;
 use tempfile::TempDir;
 
 use crate::chain::FakeChain;
-use crate::cluster::{Cluster, wait_for};
+use crate::cluster::{Cluster, fund, wait_for};
 use crate::runtime;
 
 const WALLET: &str = "w";
@@ -24,6 +24,13 @@ const IDENTITY: &str = "identity";
 impl Cluster {
     pub async fn with_wallet(count: usize) -> Self {
         Self::with_wallet_over(FakeChain::new(), count, |_| {}).await
+    }
+
+    /// The wallet has a mature coin of each address type, at addresses of the first member.
+    pub async fn funded(count: usize) -> Self {
+        let cluster = Self::with_wallet(count).await;
+        fund(&cluster.chain, &cluster.nodes[0].wallet(WALLET)).await;
+        cluster
     }
 
     /// Each member has its own mempool. Restart a node on its own chain.

@@ -1,6 +1,6 @@
 //! The decisions of an epoch switch, as pure functions of what a member has stored and what the others show it.
 //!
-//! They are generic, so that the model checker (`node/sim/tests/epochs`) runs them without cryptography. In all of them, `shown`
+//! They are generic, so that the model checker (`node/sim/epochs`) runs them without cryptography. In all of them, `shown`
 //! holds the certified keys that each member has reported, and `later` those after this member's epoch, in ascending order.
 
 use tss_wallet::{Epoch, MemberId, PublicKeys};

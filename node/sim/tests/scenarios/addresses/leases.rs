@@ -8,7 +8,7 @@ use keyless_cosigner::share::leases::{Grant, MAX_REPORTED, MAX_UNUSED};
 use keyless_cosigner::wire::refusal::Refusal;
 use keyless_cosigner::wire::{LeaseRange, Message};
 use keyless_rpc::wallet::backend::Wallets;
-use keyless_sim::cluster::{Cluster, fund, payment, until};
+use keyless_sim::cluster::{Cluster, payment, until};
 use tokio::time::Instant;
 use tss_wallet::wallet::keychain::{AddressType, Branch, ChainId, KeyId};
 
@@ -87,9 +87,8 @@ async fn unconfirmed_lease_does_not_consume_addresses() {
 
 #[keyless_sim::test]
 async fn funding_without_signing_does_not_exhaust_change_addresses() {
-    let cluster = Cluster::with_wallet(3).await;
+    let cluster = Cluster::funded(3).await;
     let wallet = cluster.nodes[0].wallet("w");
-    fund(&cluster.chain, &wallet).await;
     wallet.keypool_refill(None).await.unwrap();
     let ready = || {
         let mut ready = 0;

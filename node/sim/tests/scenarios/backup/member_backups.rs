@@ -66,8 +66,7 @@ fn entries(dir: &Path) -> BTreeSet<String> {
 
 #[keyless_sim::test]
 async fn backup_alone_restores_a_member_on_a_new_machine() {
-    let mut cluster = Cluster::with_wallet(3).await;
-    fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
+    let mut cluster = Cluster::funded(3).await;
     let kept = tempfile::tempdir().unwrap();
     let file = back_up(&cluster, kept.path(), "w").await[0].clone();
     let lost = destroy(cluster.nodes.remove(0), &cluster.hub).await;
@@ -140,8 +139,7 @@ async fn restore_refuses_a_foreign_chain_but_accepts_a_syncing_one() {
 
 #[keyless_sim::test]
 async fn stale_backup_restores_the_identity_and_the_share_is_repaired() {
-    let mut cluster = Cluster::with_wallet(3).await;
-    fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
+    let mut cluster = Cluster::funded(3).await;
     let kept = tempfile::tempdir().unwrap();
     let file = back_up(&cluster, kept.path(), "w").await[0].clone();
     cluster.nodes[1].wallet("w").refresh_shares().await.unwrap();
@@ -159,8 +157,7 @@ async fn stale_backup_restores_the_identity_and_the_share_is_repaired() {
 
 #[keyless_sim::test]
 async fn backup_of_a_locked_wallet_needs_the_passphrase_to_restore() {
-    let mut cluster = Cluster::with_wallet(3).await;
-    fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
+    let mut cluster = Cluster::funded(3).await;
     let wallet = cluster.nodes[0].wallet("w");
     wallet.encrypt("the first").await.unwrap();
     wallet.change_passphrase("the first", "right").await.unwrap();
@@ -227,8 +224,7 @@ async fn node_with_a_share_cannot_restore_another_members_identity() {
 
 #[keyless_sim::test]
 async fn backups_sign_after_total_loss_only_if_restored_with_force() {
-    let mut cluster = Cluster::with_wallet(3).await;
-    fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
+    let mut cluster = Cluster::funded(3).await;
     let kept = tempfile::tempdir().unwrap();
     let files = back_up(&cluster, kept.path(), "w").await;
     let mut lost = Vec::new();
@@ -314,8 +310,7 @@ async fn backups_below_the_threshold_cannot_sign_even_with_passphrases() {
 /// The member with the older backup has signed since it was taken, and the newer backup records that.
 #[keyless_sim::test]
 async fn backups_of_different_ages_repair_each_other_after_total_loss() {
-    let mut cluster = Cluster::with_wallet(3).await;
-    fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
+    let mut cluster = Cluster::funded(3).await;
     let kept = tempfile::tempdir().unwrap();
     let older = back_up(&cluster, kept.path(), "monday").await[0].clone();
     for _ in 0..3 {
@@ -339,8 +334,7 @@ async fn backups_of_different_ages_repair_each_other_after_total_loss() {
 
 #[keyless_sim::test]
 async fn interrupted_restore_leaves_no_share_and_can_be_retried() {
-    let mut cluster = Cluster::with_wallet(3).await;
-    fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
+    let mut cluster = Cluster::funded(3).await;
     let kept = tempfile::tempdir().unwrap();
     let file = back_up(&cluster, kept.path(), "w").await[0].clone();
     let node = lose(cluster.nodes.remove(0), &cluster.chain, &cluster.hub).await;

@@ -207,8 +207,7 @@ async fn restored_share_needs_confirmation_and_active_quorum_refuses_stale_backu
 /// Force-restores two of three members from backups of the previous epoch, then reconnects the third, which is in the
 /// later epoch. `signed` says whether the two had signed in the later epoch.
 async fn force_restored_with_peer_in_later_epoch(signed: bool) -> (Cluster, Node) {
-    let mut cluster = Cluster::with_wallet(3).await;
-    fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
+    let mut cluster = Cluster::funded(3).await;
     let kept = tempfile::tempdir().unwrap();
     let old = back_up(&cluster, kept.path(), "old").await;
     cluster.nodes[0].wallet("w").refresh_shares().await.unwrap();
@@ -291,8 +290,7 @@ async fn force_restored_members_stop_signing_when_later_epoch_appears() {
 /// The other members were only offline, not lost.
 #[keyless_sim::test]
 async fn force_restored_member_rejoins_later_quorum_that_is_still_active() {
-    let mut cluster = Cluster::with_wallet(3).await;
-    fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
+    let mut cluster = Cluster::funded(3).await;
     let kept = tempfile::tempdir().unwrap();
     let old = back_up(&cluster, kept.path(), "old").await;
     cluster.nodes[0].wallet("w").refresh_shares().await.unwrap();
@@ -421,8 +419,7 @@ async fn corrupted_or_wrong_wallet_backup_is_refused_without_side_effects() {
 
 #[keyless_sim::test]
 async fn encrypted_backup_opens_only_with_its_passphrase() {
-    let mut cluster = Cluster::with_wallet(3).await;
-    fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
+    let mut cluster = Cluster::funded(3).await;
     cluster.nodes[0].wallet("w").encrypt("right").await.unwrap();
     let kept = tempfile::tempdir().unwrap();
     let file = kept.path().join("sealed");

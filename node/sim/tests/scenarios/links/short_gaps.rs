@@ -12,7 +12,7 @@ use keyless_p2p::cosigners::{DownReason, PeerId};
 use keyless_rpc::error::RpcError;
 use keyless_rpc::wallet::backend::{SendNote, SpendRequest, Wallets};
 use keyless_sim::chain::FakeChain;
-use keyless_sim::cluster::{Cluster, fund, payment, send, until};
+use keyless_sim::cluster::{Cluster, payment, send, until};
 use keyless_sim::{assert_cause, assert_missing};
 use tokio::time::{Instant, sleep};
 use tss_wallet::policy::Action;
@@ -56,12 +56,6 @@ async fn call(cluster: &Cluster, call: Call) -> Result<(), RpcError> {
     }
 }
 
-async fn funded() -> Cluster {
-    let cluster = Cluster::with_wallet(3).await;
-    fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
-    cluster
-}
-
 /// Cuts the first member's links. The second member's returns after `gap`, and the third's a little later.
 fn cut_for(cluster: &Cluster, gap: Duration) {
     for (other, gap) in [(1, gap), (2, gap + SECOND / 4)] {
@@ -86,7 +80,7 @@ async fn restart_first(cluster: &mut Cluster, loses_wallet: bool) {
 
 #[keyless_sim::test]
 async fn call_right_after_a_start_waits_for_the_links() {
-    let mut cluster = funded().await;
+    let mut cluster = Cluster::funded(3).await;
     for asked in [Call::Pay, Call::PayWithKey, Call::Lease, Call::Refresh, Call::Create, Call::Repair] {
         sleep(SECOND).await;
         cut_for(&cluster, 4 * SECOND);
@@ -100,7 +94,7 @@ async fn call_right_after_a_start_waits_for_the_links() {
 
 #[keyless_sim::test]
 async fn call_waits_for_a_link_that_comes_back_after_a_long_outage() {
-    let cluster = funded().await;
+    let cluster = Cluster::funded(3).await;
     for asked in [Call::Pay, Call::PayWithKey, Call::Lease] {
         cut_for(&cluster, 20 * SECOND);
         sleep(18 * SECOND).await;
@@ -112,7 +106,7 @@ async fn call_waits_for_a_link_that_comes_back_after_a_long_outage() {
 
 #[keyless_sim::test]
 async fn link_that_drops_during_a_call_is_waited_for() {
-    let cluster = funded().await;
+    let cluster = Cluster::funded(3).await;
     cluster.hub.set_rule(|_, _, _| keyless_p2p::cosigners::memory::Fate::Delay(SECOND / 10));
     for asked in [Call::Pay, Call::Lease] {
         let cut = async {
@@ -128,7 +122,7 @@ async fn link_that_drops_during_a_call_is_waited_for() {
 
 #[keyless_sim::test]
 async fn call_fails_within_seconds_if_the_quorum_is_down() {
-    let mut cluster = funded().await;
+    let mut cluster = Cluster::funded(3).await;
     cut_for(&cluster, 1_000 * SECOND);
     for asked in [Call::Pay, Call::PayWithKey, Call::Lease, Call::Refresh, Call::Create, Call::Repair] {
         sleep(SECOND).await;
@@ -146,7 +140,7 @@ async fn call_fails_within_seconds_if_the_quorum_is_down() {
 
 #[keyless_sim::test]
 async fn member_that_is_not_needed_delays_no_payment_and_a_refresh_only_briefly() {
-    let cluster = funded().await;
+    let cluster = Cluster::funded(3).await;
     cluster.hub.detach(&peer(&cluster, 2));
     let (wallet, started) = (cluster.nodes[0].wallet("w"), Instant::now());
     send(&wallet, Amount::ONE_BTC).await.unwrap();
@@ -161,7 +155,7 @@ async fn member_that_is_not_needed_delays_no_payment_and_a_refresh_only_briefly(
 
 #[keyless_sim::test]
 async fn payment_that_waits_for_links_can_be_aborted() {
-    let cluster = funded().await;
+    let cluster = Cluster::funded(3).await;
     cut_for(&cluster, 2 * SECOND);
     let wallet = cluster.nodes[0].wallet("w");
     let id = wallet.send_later(&payment(nowhere(), Amount::ONE_BTC), &SendNote::default()).await.unwrap();

@@ -14,6 +14,7 @@ use keyless_rpc::wallet::backend::{PsbtOptions, Wallets};
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, until, wait_for};
 use keyless_sim::links::{self, Link};
+use keyless_sim::runtime::size;
 use tokio::time::{Instant, sleep};
 use tss_wallet::MemberId;
 use tss_wallet::wallet::keychain::AddressType;
@@ -80,16 +81,18 @@ async fn pays_at_the_first_attempt(members: usize, payments: &[(Link, usize)]) {
     cluster.shutdown().await;
 }
 
-const PAYMENTS: [(Link, usize); 6] = [(WORST, 1), (FAR, 1), (FAR, 5), (NARROW, 1), (NARROW, 20), (WORST, 200)];
+fn payments(most_inputs: usize) -> [(Link, usize); 6] {
+    [(WORST, 1), (FAR, 1), (FAR, 5), (NARROW, 1), (NARROW, 20), (WORST, most_inputs)]
+}
 
 #[keyless_sim::test]
 async fn two_of_three_pay_over_slow_links() {
-    pays_at_the_first_attempt(3, &PAYMENTS).await;
+    pays_at_the_first_attempt(3, &payments(200)).await;
 }
 
 #[keyless_sim::test]
 async fn three_of_five_pay_over_slow_links() {
-    pays_at_the_first_attempt(5, &PAYMENTS).await;
+    pays_at_the_first_attempt(5, &payments(size(20, 200))).await;
 }
 
 /// Key generation, a refresh, a repair and a reshare.

@@ -21,7 +21,7 @@ use keyless_p2p::cosigners::PeerId;
 use keyless_p2p::cosigners::memory::{Fate, Hub};
 use keyless_rpc::error::RpcError;
 use keyless_rpc::wallet::backend::{Recipient, SendNote, SpendRequest, WalletHandle, Wallets};
-use keyless_sim::cluster::{Cluster, Node, fund, payment, send};
+use keyless_sim::cluster::{Cluster, Node, payment, send};
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{Rng, SeedableRng};
@@ -145,8 +145,7 @@ struct Lane {
 
 impl Lane {
     async fn begin(seed: u64, number: u64) -> Self {
-        let cluster = Cluster::with_wallet(MEMBERS).await;
-        fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
+        let cluster = Cluster::funded(MEMBERS).await;
         let random = StdRng::seed_from_u64(seed ^ number);
         Self { cluster, random, number, made: 0, missed: false, frames: FRAMES.to_vec(), slowest: Vec::new() }
     }

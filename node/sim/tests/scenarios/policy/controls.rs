@@ -7,7 +7,7 @@ use keyless_cosigner::env::Chain;
 use keyless_rpc::wallet::backend::Wallets;
 use keyless_rpc::{caller, code};
 use keyless_sim::chain::FakeChain;
-use keyless_sim::cluster::{Cluster, fund};
+use keyless_sim::cluster::Cluster;
 use keyless_sim::rpc::Client;
 use serde_json::{Value, json};
 use tokio::time::sleep;
@@ -48,8 +48,7 @@ async fn warns(cluster: &Cluster, member: usize, kind: &str) -> bool {
 
 #[keyless_sim::test]
 async fn a_member_that_did_not_sign_a_payment_asks_before_any_part_of_it_is_dropped() {
-    let cluster = Cluster::with_wallet(3).await;
-    fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
+    let cluster = Cluster::funded(3).await;
     let coins = call(&cluster, 0, "listunspent", json!([])).await;
     let [first, second] = [0, 1].map(|at| json!({"txid": coins[at]["txid"], "vout": coins[at]["vout"]}));
     let both = json!({payee(1): 1, payee(2): 2});

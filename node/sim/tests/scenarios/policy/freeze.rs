@@ -13,7 +13,7 @@ use keyless_cosigner::wire::{Blob, Message};
 use keyless_p2p::cosigners::PeerId;
 use keyless_rpc::wallet::backend::{RequestState, SendNote, Wallets, WarningKind};
 use keyless_sim::chain::FakeChain;
-use keyless_sim::cluster::{Cluster, Node, fund, payment, send, until};
+use keyless_sim::cluster::{Cluster, Node, payment, send, until};
 use keyless_sim::{assert_cause, assert_missing, links};
 use tokio::time::{Instant, sleep};
 use tss_wallet::{Epoch, MemberId, SigningIdentity};
@@ -331,9 +331,7 @@ async fn freeze_passes_between_members_that_cannot_write() {
 #[keyless_sim::test]
 async fn embedded_cosigners_freeze_and_unfreeze_together() {
     let chain = std::sync::Arc::new(FakeChain::new());
-    let node = Node::embedded(&chain).await;
-    node.create("w").await.unwrap();
-    fund(&chain, &node.wallet("w")).await;
+    let node = Node::funded(&chain).await;
     assert_eq!(node.manager.freeze("w", "theft").await.unwrap(), [""; 0]);
     let node = node.restart(&chain, None).await;
     assert_cause!(pay(&node).await.unwrap_err(), Refusal::Frozen);

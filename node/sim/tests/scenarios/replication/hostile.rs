@@ -7,7 +7,7 @@ use keyless_cosigner::wire::facts::{Class, Fact, LogId, MAX_VALUE_BYTES, Topic};
 use keyless_cosigner::wire::replication::{Page, Reply, Request};
 use keyless_cosigner::wire::{self, Blob, Frame, Message};
 use keyless_p2p::cosigners::{Event, public_key_of};
-use keyless_sim::cluster::{Cluster, fund};
+use keyless_sim::cluster::Cluster;
 use keyless_wallet::ChainView;
 use keyless_wallet::chain_view::Chain;
 use rand::Rng;
@@ -101,8 +101,7 @@ impl Attacker {
 }
 
 async fn under_attack() -> (Cluster, Attacker) {
-    let mut cluster = Cluster::with_wallet(3).await;
-    fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
+    let mut cluster = Cluster::funded(3).await;
     settle_all(&cluster).await;
     let attacker = Attacker::replace_last(&mut cluster).await;
     (cluster, attacker)

@@ -20,8 +20,7 @@ use crate::replication::answers::{
 };
 
 async fn funded() -> Cluster {
-    let cluster = Cluster::with_wallet(3).await;
-    fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
+    let cluster = Cluster::funded(3).await;
     settle_all(&cluster).await;
     cluster
 }

@@ -68,8 +68,7 @@ async fn proposal_for_the_previous_epoch_is_refused_right_after_a_ceremony() {
 #[keyless_sim::test]
 async fn encryption_waits_for_the_ceremony_and_seals_the_new_share() {
     links::set_all(Link::STEPWISE);
-    let cluster = Cluster::with_wallet(3).await;
-    fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
+    let cluster = Cluster::funded(3).await;
     let (wallet, sealed) = (cluster.nodes[0].wallet("w"), cluster.nodes[1].wallet("w"));
     let refresh = tokio::spawn(async move { wallet.refresh_shares().await });
     let core = cluster.nodes[1].manager.core().unwrap();
@@ -87,8 +86,7 @@ async fn encryption_waits_for_the_ceremony_and_seals_the_new_share() {
 #[keyless_sim::test]
 async fn locking_during_a_refresh_does_not_abort_it() {
     links::set_all(Link::STEPWISE);
-    let cluster = Cluster::with_wallet(3).await;
-    fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
+    let cluster = Cluster::funded(3).await;
     let (wallet, sealed) = (cluster.nodes[0].wallet("w"), cluster.nodes[1].wallet("w"));
     sealed.encrypt("words").await.unwrap();
     sealed.unlock("words", 600).await.unwrap();
@@ -180,8 +178,7 @@ async fn offline_member_rejoins_after_all_other_members_were_replaced() {
 
 #[keyless_sim::test]
 async fn share_is_not_erased_until_the_others_commit_the_new_epoch() {
-    let cluster = Cluster::with_wallet(3).await;
-    fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
+    let cluster = Cluster::funded(3).await;
     let others = [0, 1].map(|index| cluster.nodes[index].options.identity.peer_id());
     // Neither remaining member gets the complete certificate.
     cluster.hub.set_rule(move |from, to, bytes| {

@@ -12,7 +12,7 @@ use keyless_cosigner::wire::refusal::peer_name;
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_rpc::wallet::backend::WalletHandle;
 use keyless_sim::chain::FakeChain;
-use keyless_sim::cluster::{Cluster, fund, send};
+use keyless_sim::cluster::{Cluster, send};
 use keyless_sim::links::{self, Link};
 use tokio::time::Instant;
 use tss_wallet::{Epoch, MemberId};
@@ -92,8 +92,7 @@ async fn watch(cores: &[Arc<Cosigner>]) -> (Instant, Instant) {
 #[keyless_sim::test]
 async fn payments_continue_during_a_reshare_except_for_the_epoch_switch() {
     links::set_all(Link::STEPWISE);
-    let cluster = Cluster::with_wallet(3).await;
-    fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
+    let cluster = Cluster::funded(3).await;
     let payer = cluster.nodes[1].wallet("w");
     payer.synced().await.unwrap();
     pay(&payer, &cluster.chain, |count| count == 5).await;

@@ -392,8 +392,7 @@ async fn run_cases(seed: u64) {
 /// new share.
 #[keyless_sim::test]
 async fn member_that_switched_alone_and_went_offline_rejoins_majority_epoch() {
-    let cluster = Cluster::with_wallet(3).await;
-    fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
+    let cluster = Cluster::funded(3).await;
     let case = Case {
         change: Change::Refresh,
         members: vec![0, 1, 2],

@@ -18,7 +18,7 @@ use keyless_p2p::cosigners::{DownReason, Event, public_key_of};
 use keyless_rpc::wallet::backend::Wallets;
 use keyless_sim::assert_missing;
 use keyless_sim::chain::FakeChain;
-use keyless_sim::cluster::{Cluster, fund, send, until};
+use keyless_sim::cluster::{Cluster, send, until};
 use tokio::time::Instant;
 use tss_wallet::keys::Certificate;
 use tss_wallet::{Epoch, MemberId, PublicKeys, Roster, SigningIdentity, Split, WalletId};
@@ -147,8 +147,7 @@ fn share_state(cluster: &Cluster, index: usize) -> Arc<EpochState> {
 
 #[keyless_sim::test]
 async fn forged_epoch_does_not_block_refresh_or_payments() {
-    let mut cluster = Cluster::with_wallet(3).await;
-    fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
+    let mut cluster = Cluster::funded(3).await;
     let (liar, asked) = liar(&mut cluster, true).await;
     until("both have heard of it", || (0..2).all(|index| share_state(&cluster, index).later().later_epoch().is_some()))
         .await;

@@ -9,7 +9,7 @@ use keyless_p2p::cosigners::memory::{Fate, Hub};
 use keyless_rpc::wallet::backend::Wallets;
 use keyless_sim::assert_cause;
 use keyless_sim::chain::FakeChain;
-use keyless_sim::cluster::{Cluster, Node, fund, send, wait_for};
+use keyless_sim::cluster::{Cluster, Node, send, wait_for};
 use keyless_sim::errors::is_missing;
 use keyless_sim::links::{self, Link};
 use keyless_wallet::errors::{DeleteError, LoadError};
@@ -29,8 +29,7 @@ async fn started_with(node: Node, wallet: &str, chain: &Arc<FakeChain>, hub: Opt
 
 #[keyless_sim::test]
 async fn quorum_continues_after_a_member_deletes_its_share() {
-    let cluster = Cluster::with_wallet(3).await;
-    fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
+    let cluster = Cluster::funded(3).await;
     let dir = cluster.nodes[2].options.wallets_dir.join("w");
     cluster.nodes[2].manager.delete_share("w", false).await.unwrap();
     assert!(!dir.exists() && cluster.nodes[2].manager.list().is_empty());
@@ -76,8 +75,7 @@ async fn members_leaving_concurrently_do_not_re_add_each_other() {
 
 #[keyless_sim::test]
 async fn share_is_not_deleted_while_the_others_are_unreachable() {
-    let cluster = Cluster::with_wallet(3).await;
-    fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
+    let cluster = Cluster::funded(3).await;
     let others = [0, 1].map(|index| cluster.nodes[index].options.identity.peer_id());
     others.iter().for_each(|peer| cluster.hub.detach(peer));
     let error = cluster.nodes[2].manager.delete_share("w", false).await.unwrap_err();

@@ -14,7 +14,7 @@ use keyless_p2p::cosigners::PeerId;
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_rpc::wallet::backend::{CreateWallet, QuorumSpec, Wallets};
 use keyless_sim::chain::FakeChain;
-use keyless_sim::cluster::{Cluster, fund, send, wait_for};
+use keyless_sim::cluster::{Cluster, send, wait_for};
 use keyless_sim::errors::reports;
 use keyless_sim::stored_quorum::copy;
 use keyless_sim::{assert_cause, assert_missing};
@@ -223,8 +223,7 @@ async fn leaving_member_is_bound_by_every_pending_epoch_it_agreed_to() {
 
 #[keyless_sim::test]
 async fn epoch_forged_by_one_member_does_not_block_restore() {
-    let mut cluster = Cluster::with_wallet(3).await;
-    fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
+    let mut cluster = Cluster::funded(3).await;
     let kept = tempfile::tempdir().unwrap();
     let files = back_up(&cluster, kept.path(), "all").await;
     liar(&mut cluster, true).await;
@@ -239,8 +238,7 @@ async fn epoch_forged_by_one_member_does_not_block_restore() {
 
 #[keyless_sim::test]
 async fn new_member_killed_before_first_load_loads_wallet_on_restart() {
-    let mut cluster = Cluster::with_wallet(3).await;
-    fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
+    let mut cluster = Cluster::funded(3).await;
     // Simulate a kill after the wallet is marked active but before it is first loaded.
     restart_last(&mut cluster, |dir| {
         let db = Arc::new(WalletDb::open(&dir.join("db")).unwrap());
@@ -271,8 +269,7 @@ async fn restart_last(cluster: &mut Cluster, change: impl FnOnce(&Path)) {
 
 #[keyless_sim::test]
 async fn rejoining_member_killed_before_load_loads_wallet_on_next_restart_only() {
-    let mut cluster = Cluster::with_wallet(3).await;
-    fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
+    let mut cluster = Cluster::funded(3).await;
     let (wallet, all) = (cluster.nodes[0].wallet("w"), [0, 1, 2].map(|index| name(&cluster, index)));
     wallet.reshare(2, &all[..2]).await.unwrap();
     wait_for("it has left", async || cluster.nodes[2].manager.list().is_empty()).await;

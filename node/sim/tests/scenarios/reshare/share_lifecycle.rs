@@ -45,9 +45,8 @@ async fn xpubs_of(wallet: &Arc<dyn WalletHandle>) -> (String, String) {
 
 #[keyless_sim::test]
 async fn refresh_keeps_addresses_and_signs_for_every_address_type() {
-    let cluster = Cluster::with_wallet(3).await;
+    let cluster = Cluster::funded(3).await;
     let wallet = cluster.nodes[0].wallet("w");
-    fund(&cluster.chain, &wallet).await;
     let before = xpubs_of(&wallet).await;
     let done = wallet.refresh_shares().await.unwrap();
     assert_eq!((done.epoch, done.absent.len(), done.helpers.len()), (1, 0, 3));
@@ -76,8 +75,7 @@ async fn refresh_without_third_member(cluster: &Cluster, repairs_itself: bool) {
 
 #[keyless_sim::test]
 async fn member_that_missed_a_refresh_gets_an_error_and_recovers_by_repair() {
-    let cluster = Cluster::with_wallet(3).await;
-    fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
+    let cluster = Cluster::funded(3).await;
     refresh_without_third_member(&cluster, false).await;
     let stale = cluster.nodes[2].wallet("w");
     wait_for("it is told why", async || {
@@ -98,8 +96,7 @@ async fn member_that_missed_a_refresh_gets_an_error_and_recovers_by_repair() {
 
 #[keyless_sim::test]
 async fn member_that_missed_a_refresh_recovers_automatically() {
-    let cluster = Cluster::with_wallet(3).await;
-    fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
+    let cluster = Cluster::funded(3).await;
     refresh_without_third_member(&cluster, true).await;
     for node in &cluster.nodes {
         wait_for("all are in one epoch again", async || epoch(node).await == 2).await;
@@ -113,8 +110,7 @@ async fn member_that_missed_a_refresh_recovers_automatically() {
 /// threshold. The departed member signed the certificate of the first epoch without it, and none since.
 #[keyless_sim::test]
 async fn member_that_missed_a_lower_threshold_and_a_departure_recovers() {
-    let cluster = Cluster::with_wallet(4).await;
-    fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
+    let cluster = Cluster::funded(4).await;
     let sleeper = cluster.nodes[3].options.identity.peer_id();
     cluster.hub.detach(&sleeper);
     let stay: Vec<String> = [0, 1, 3].into_iter().map(|index| name(&cluster, index)).collect();
@@ -195,8 +191,7 @@ async fn removed_suspended_member_can_rejoin_once_resumed() {
 
 #[keyless_sim::test]
 async fn shares_are_refreshed_on_schedule() {
-    let cluster = Cluster::with_wallet(3).await;
-    fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
+    let cluster = Cluster::funded(3).await;
     for node in &cluster.nodes {
         let core = node.manager.core().unwrap();
         core.set_membership(MembershipConfig { refresh_interval: Some(Duration::from_secs(4)), ..core.membership() });
@@ -305,8 +300,7 @@ async fn reshare_replaces_a_member_and_keeps_all_coins() {
 
 /// Creates a funded three-member quorum. The last node is returned separately from the cluster, with its disk wiped.
 pub async fn with_a_lost_disk() -> (Cluster, Node) {
-    let mut cluster = Cluster::with_wallet(3).await;
-    fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
+    let mut cluster = Cluster::funded(3).await;
     let node = lose_a_disk(&mut cluster).await;
     (cluster, node)
 }
@@ -398,8 +392,7 @@ async fn member_that_lost_its_disk_is_repaired() {
 
 #[keyless_sim::test]
 async fn concurrent_refreshes_converge_on_one_epoch() {
-    let cluster = Cluster::with_wallet(3).await;
-    fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
+    let cluster = Cluster::funded(3).await;
     let tasks: Vec<_> = cluster.nodes[..2]
         .iter()
         .map(|node| {
@@ -433,8 +426,7 @@ async fn disconnect_at_any_refresh_message_leaves_one_working_epoch() {
     let fixed = cuts.len();
     // A refresh takes about sixty frames.
     cuts.extend((0..many).map(|_| (rand::thread_rng().gen_range(0..3), None, rand::thread_rng().gen_range(1..66))));
-    let mut cluster = Cluster::with_wallet(3).await;
-    fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
+    let mut cluster = Cluster::funded(3).await;
     for (case, (cut, round, frames)) in cuts.into_iter().enumerate() {
         let away = cluster.nodes[cut].options.identity.peer_id();
         let hub = cluster.hub.clone();
@@ -490,9 +482,8 @@ async fn disconnect_at_any_refresh_message_leaves_one_working_epoch() {
 
 #[keyless_sim::test]
 async fn suspended_member_is_excluded_until_resumed() {
-    let cluster = Cluster::with_wallet(3).await;
+    let cluster = Cluster::funded(3).await;
     let wallet = cluster.nodes[0].wallet("w");
-    fund(&cluster.chain, &wallet).await;
     // Lease enough change addresses in advance, so that only signing is tested.
     for index in [0, 1] {
         cluster.nodes[index].wallet("w").keypool_refill(Some(20)).await.unwrap();

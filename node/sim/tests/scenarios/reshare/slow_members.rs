@@ -11,7 +11,7 @@ use keyless_p2p::cosigners::PeerId;
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_rpc::wallet::backend::{CreateWallet, Wallets};
 use keyless_sim::chain::FakeChain;
-use keyless_sim::cluster::{Cluster, fund, send, until};
+use keyless_sim::cluster::{Cluster, send, until};
 use keyless_sim::errors::{is_missing, relays};
 use keyless_sim::links::{self, Link};
 use tokio::time::Instant;
@@ -33,8 +33,7 @@ fn is_ot_setup(from: &PeerId, to: &PeerId, bytes: &[u8]) -> bool {
 }
 
 async fn quorum() -> (Cluster, PeerId) {
-    let cluster = Cluster::with_wallet(3).await;
-    fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
+    let cluster = Cluster::funded(3).await;
     let slow = cluster.nodes[2].options.identity.peer_id();
     (cluster, slow)
 }

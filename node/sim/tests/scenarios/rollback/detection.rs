@@ -14,7 +14,7 @@ use keyless_cosigner::wire::refusal::Refusal;
 use keyless_cosigner::wire::{Blob, Message, counter};
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_rpc::wallet::backend::Wallets;
-use keyless_sim::cluster::{Cluster, Node, WAIT_TIMEOUT, fund, send, until, wait_for};
+use keyless_sim::cluster::{Cluster, Node, WAIT_TIMEOUT, send, until, wait_for};
 use keyless_sim::errors::reports;
 use keyless_sim::stored_quorum::copy;
 use keyless_sim::{assert_cause, has_cause};
@@ -85,8 +85,7 @@ pub async fn reconfigured(cluster: &mut Cluster, index: usize, change: impl FnOn
 
 /// Builds a quorum whose second member was rolled back to before some of its signatures.
 async fn rolled_back(count: usize, repair_shares: bool) -> Cluster {
-    let mut cluster = Cluster::with_wallet(count).await;
-    fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
+    let mut cluster = Cluster::funded(count).await;
     for node in &cluster.nodes[..2] {
         node.wallet("w").keypool_refill(Some(20)).await.unwrap();
     }
@@ -193,8 +192,7 @@ async fn restarted_member_refuses_a_coordinator_that_withholds_its_counter() {
 
 #[keyless_sim::test]
 async fn rollback_check_does_not_slow_the_first_payment_after_restart() {
-    let mut cluster = Cluster::with_wallet(3).await;
-    fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
+    let mut cluster = Cluster::funded(3).await;
     let first = Instant::now();
     send(&cluster.nodes[0].wallet("w"), SOME).await.unwrap();
     let first = first.elapsed();
@@ -248,8 +246,7 @@ async fn rolled_back_member_of_n_of_n_deals_only_for_its_own_repair() {
 /// Two of three members restart from backups taken at the same time. The third member reports what they have signed
 /// since, in the same epoch or the next, and is then lost.
 async fn both_rolled_back(is_refreshed: bool) -> Cluster {
-    let mut cluster = Cluster::with_wallet(3).await;
-    fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
+    let mut cluster = Cluster::funded(3).await;
     let old = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
     for (index, old) in old.iter().enumerate() {
         stopped(&mut cluster, index, false, |dir| copy(dir, old.path())).await;

@@ -22,9 +22,8 @@ const ONE: Amount = Amount::ONE_BTC;
 
 #[keyless_sim::test]
 async fn payments_survive_one_offline_member_and_the_error_lists_two() {
-    let cluster = Cluster::with_wallet(3).await;
+    let cluster = Cluster::funded(3).await;
     let wallet = cluster.nodes[0].wallet("w");
-    fund(&cluster.chain, &wallet).await;
     let peer = |index: usize| cluster.nodes[index].options.identity.peer_id();
 
     cluster.hub.detach(&peer(1));
@@ -55,9 +54,8 @@ async fn payments_survive_one_offline_member_and_the_error_lists_two() {
 
 #[keyless_sim::test]
 async fn silent_member_delays_at_most_one_payment() {
-    let cluster = Cluster::with_wallet(3).await;
+    let cluster = Cluster::funded(3).await;
     let wallet = cluster.nodes[0].wallet("w");
-    fund(&cluster.chain, &wallet).await;
     // The first member that the coordinator contacts never answers.
     let silent = std::sync::Arc::new(std::sync::Mutex::new(None));
     let me = cluster.nodes[0].options.identity.peer_id();
@@ -179,8 +177,7 @@ async fn coordinator_crash_during_keygen_is_all_or_nothing() {
 
 #[keyless_sim::test]
 async fn restarted_member_signs_again_automatically() {
-    let mut cluster = Cluster::with_wallet(3).await;
-    fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
+    let mut cluster = Cluster::funded(3).await;
     let gone = cluster.nodes[1].options.identity.peer_id();
     cluster.hub.detach(&gone);
     let node = cluster.nodes.remove(2);

@@ -69,9 +69,7 @@ async fn a_threshold_wallet_on_mainnet_needs_the_experimental_option() {
 #[keyless_sim::test]
 async fn an_embedded_wallet_is_the_same_after_unload_and_restart() {
     let chain = Arc::new(FakeChain::new());
-    let node = Node::embedded(&chain).await;
-    node.create("w").await.unwrap();
-    fund(&chain, &node.wallet("w")).await;
+    let node = Node::funded(&chain).await;
     node.manager.unload("w", None).await.unwrap();
     assert!(node.manager.get("w").is_none());
     node.manager.load("w", None).await.unwrap();
@@ -188,8 +186,7 @@ async fn payment_mined_before_broadcast_returns_stays_confirmed() {
 
 #[keyless_sim::test]
 async fn offline_member_catches_up_on_payments_and_labels() {
-    let mut cluster = Cluster::with_wallet(3).await;
-    fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
+    let mut cluster = Cluster::funded(3).await;
     let hub = cluster.hub.clone();
     let away = cluster.nodes.remove(2);
     let coins = away.balance("w").await;
@@ -237,8 +234,7 @@ async fn abandoned_payment_is_not_rebroadcast_with_next_payment() {
 
 #[keyless_sim::test]
 async fn concurrent_payments_from_all_members_do_not_double_spend() {
-    let cluster = Cluster::with_wallet(3).await;
-    fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
+    let cluster = Cluster::funded(3).await;
     // The RPC layer does this before each call.
     for node in &cluster.nodes {
         node.wallet("w").synced().await.unwrap();

@@ -7,15 +7,13 @@ use bitcoin::hashes::Hash;
 use bitcoin::{Amount, Txid};
 use keyless_cosigner::env::sleep;
 use keyless_sim::chain::FakeChain;
-use keyless_sim::cluster::{Node, fund, send};
+use keyless_sim::cluster::{Node, send};
 use keyless_wallet::FeedEvent;
 
 #[keyless_sim::test]
 async fn a_payment_is_rebroadcast_amid_ten_mempool_events_a_second() {
     let chain = Arc::new(FakeChain::new());
-    let node = Node::embedded(&chain).await;
-    node.create("w").await.unwrap();
-    fund(&chain, &node.wallet("w")).await;
+    let node = Node::funded(&chain).await;
     let txid = send(&node.wallet("w"), Amount::ONE_BTC).await.unwrap();
     chain.jump_clock(Duration::from_secs(60 * 60));
     chain.mine_only(&[]);

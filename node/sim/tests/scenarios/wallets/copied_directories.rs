@@ -24,11 +24,7 @@ fn each_file(dir: &Path, act: &dyn Fn(&Path)) {
 }
 
 async fn funded() -> Node {
-    let chain = Arc::new(FakeChain::new());
-    let node = Node::embedded(&chain).await;
-    node.create("w").await.unwrap();
-    fund(&chain, &node.wallet("w")).await;
-    node
+    Node::funded(&Arc::new(FakeChain::new())).await
 }
 
 /// Makes a synced change that the chain does not show.

@@ -6,7 +6,7 @@ use bitcoin::{Amount, Block};
 use keyless_cosigner::env::Chain;
 use keyless_rpc::wallet::backend::Wallets;
 use keyless_sim::chain::FakeChain;
-use keyless_sim::cluster::{Node, fund, send, until};
+use keyless_sim::cluster::{Node, send, until};
 use keyless_wallet::ChainView;
 
 use crate::replication::answers::stranger;
@@ -27,9 +27,7 @@ pub async fn begin_reindex(node: &Node, chain: &FakeChain) -> Vec<Block> {
 
 async fn funded() -> (Arc<FakeChain>, Node) {
     let chain = Arc::new(FakeChain::new());
-    let node = Node::embedded(&chain).await;
-    node.create("w").await.unwrap();
-    fund(&chain, &node.wallet("w")).await;
+    let node = Node::funded(&chain).await;
     (chain, node)
 }
 

@@ -18,7 +18,7 @@ use keyless_rpc::error::RpcError;
 use keyless_rpc::wallet::backend::{CreateWallet, RestoreWallet, Wallets};
 use keyless_sim::assert_cause;
 use keyless_sim::chain::FakeChain;
-use keyless_sim::cluster::{Cluster, Node, fund, send, until, wait_for};
+use keyless_sim::cluster::{Cluster, Node, send, until, wait_for};
 use keyless_sim::errors::relays;
 use keyless_wallet::errors::{DirectoryReserved, VerificationError};
 use tokio::sync::mpsc;
@@ -141,8 +141,7 @@ async fn share_unloaded_in_the_last_ceremony_step_is_not_reopened() {
 /// The share would be written to the new wallet's directory, and deleted with it if the creation or restore failed.
 #[keyless_sim::test]
 async fn create_and_restore_are_refused_while_a_share_of_that_name_is_dealt() {
-    let mut cluster = Cluster::with_wallet(3).await;
-    fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
+    let mut cluster = Cluster::funded(3).await;
     let kept = tempfile::tempdir().unwrap();
     let files = back_up(&cluster, kept.path(), "all").await;
     let node = lose_a_disk(&mut cluster).await;
@@ -244,8 +243,7 @@ async fn share_activated_during_maintenance_of_another_is_opened_once() {
 /// Runs on threads: the payment blocks in a chain call.
 #[keyless_sim::test(threads)]
 async fn wallet_loads_later_if_its_name_was_locked_when_the_share_arrived() {
-    let cluster = Cluster::with_wallet(3).await;
-    fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
+    let cluster = Cluster::funded(3).await;
     let (wallet, manager) = (cluster.nodes[2].wallet("w"), Arc::clone(&cluster.nodes[2].manager));
     wallet.synced().await.unwrap();
     cluster.chain.hold_blocks(true);
