@@ -47,7 +47,7 @@ def expect(condition: object, otherwise: str) -> None:
 
 def eventually(attempt: Callable[[], T], seconds: float = DEADLINE_S) -> T:
     """Repeats an attempt until it finds no difference."""
-    end, pause = time.monotonic() + seconds, 0.01
+    end, pause = time.monotonic() + seconds, 0.03
     while True:
         try:
             return attempt()
@@ -55,7 +55,7 @@ def eventually(attempt: Callable[[], T], seconds: float = DEADLINE_S) -> T:
             if time.monotonic() > end:
                 raise
         time.sleep(pause)
-        pause = min(pause * 1.3, 0.2)
+        pause = min(pause * 1.5, 0.3)
 
 
 class Process:
@@ -157,3 +157,27 @@ class Process:
         if reply.get("error"):
             raise RpcError(self.name, method, reply["error"])
         return reply["result"]
+
+
+def introduce(members: Sequence[Process], threshold: int) -> list[str]:
+    """Configures stopped nodes as one quorum, and returns their peer IDs.
+
+    keyless-devnet would also make them Bitcoin peers, and could neither kill them nor start them with other options.
+    """
+    peer_ids = []
+    for member in members:
+        address = f"/ip4/127.0.0.1/tcp/{member.reserve_port()}"
+        member.configure(f"cosignerbind={address}", "cosignerdiscovery=static", f"threshold={threshold}")
+        peer_ids.append(subprocess.check_output(member.command("-printcosignerid"), text=True).strip())
+        for other in members:
+            if other is not member:
+                other.configure(f"cosigner={peer_ids[-1]}@{address}")
+    return peer_ids
+
+
+def wait_for_links(running: Sequence[Process]) -> None:
+    def are_linked() -> bool:
+        counts = (sum(row["online"] for row in member.call("enumeratecosigners")) for member in running)
+        return all(count == len(running) - 1 for count in counts)
+
+    eventually(lambda: expect(are_linked(), "the running members are not linked"))

@@ -1,6 +1,5 @@
 """A 2-of-3 quorum of processes beside bitcoind, on one mock clock, and the steps that events are made of."""
 
-import subprocess
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
@@ -13,7 +12,15 @@ from blocks import OP_RETURN, Output, Tx
 from chain import COINBASE_MATURITY, Chain, Truth, verify_with_utxo_set
 from checks import Inspection, Wallet, compare
 from outsider import Outsider
-from process import Difference, Process, RpcError, eventually, expect
+from process import (
+    Difference,
+    Process,
+    RpcError,
+    eventually,
+    expect,
+    introduce,
+    wait_for_links,
+)
 from twin import Twin
 
 ADDRESS_TYPES = ("legacy", "p2sh-segwit", "bech32", "bech32m")
@@ -75,8 +82,11 @@ class World:
         self._last_wallet, self._last_node = self.shared, self.members[0]
 
     def set_up(self, customers: int) -> None:
-        self._introduce_members()
+        introduce(self.members, threshold=2)
         for member in self.members:
+            (member.directory / "restore.conf").touch()
+            member.configure("prune=1", "wallethistorycache=0", f"keypool={KEYPOOL}", "fallbackfee=0.0001")
+            member.configure("includeconf=restore.conf")
             self.start(member)
             member.call("createwallet", "watching", disable_private_keys=True, load_on_startup=True)
             self.import_into("watching", member, self.outsider.descriptor_of(self.watched))
@@ -89,17 +99,6 @@ class World:
         self.build(txs=[self.outsider.split(rewards, customers)])
         self.final_height = self.chain.tip.height
         self.mine()
-
-    def _introduce_members(self) -> None:
-        for member in self.members:
-            address = f"/ip4/127.0.0.1/tcp/{member.reserve_port()}"
-            (member.directory / "restore.conf").touch()
-            member.configure(f"cosignerbind={address}", "cosignerdiscovery=static", "threshold=2", "fallbackfee=0.0001")
-            member.configure("prune=1", "wallethistorycache=0", f"keypool={KEYPOOL}", "includeconf=restore.conf")
-            peer_id = subprocess.check_output(member.command("-printcosignerid"), text=True).strip()
-            for other in self.members:
-                if other is not member:
-                    other.configure(f"cosigner={peer_id}@{address}")
 
     def note(self, text: str) -> None:
         self.trace.append(f"      {text}")
@@ -133,11 +132,7 @@ class World:
         self.wait_for_wallet()
 
     def wait_for_links(self) -> None:
-        def count(member: Process) -> int:
-            return sum(row["online"] for row in member.call("enumeratecosigners"))
-
-        others = len(self.running) - 1
-        eventually(lambda: expect(all(count(each) >= others for each in self.running), "the members are not linked"))
+        wait_for_links(self.running)
 
     def wait_for_wallet(self) -> None:
         def is_loaded() -> bool:

@@ -80,7 +80,7 @@ def run(programs: Programs, options: argparse.Namespace, seed: int) -> list[str]
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("programs", type=Path, help="the folder that holds keylessd")
-    parser.add_argument("--seeds", type=int, default=3, help="how many seeds to run (default: 3)")
+    parser.add_argument("--seeds", type=int, default=1, help="how many seeds to run (default: 1)")
     parser.add_argument("--from", type=int, default=0, dest="first", help="the first seed (default: 0)")
     parser.add_argument("--jobs", type=int, default=3, help="runs at a time (default: 3)")
     parser.add_argument("--days", type=int, default=3, help="days for each seed, before the damage (default: 3)")

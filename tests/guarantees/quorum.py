@@ -1,6 +1,5 @@
 """Three keylessd processes beside bitcoind, and the Bitcoin network between them, which the test plays by RPC."""
 
-import subprocess
 from collections.abc import Iterable, Sequence
 from contextlib import ExitStack, suppress
 from pathlib import Path
@@ -11,7 +10,7 @@ from books import NAMES, SHOP, STAFF, THIEF, THRESHOLD
 from calls import WALLET, account
 from chain import COINBASE_MATURITY, Chain
 from outsider import Outsider
-from process import Process, RpcError, eventually, expect
+from process import Process, RpcError, eventually, expect, introduce, wait_for_links
 
 CUSTOMERS = 100
 
@@ -30,9 +29,10 @@ class Quorum:
         self.core.start(f"-mocktime={now}")
         self.chain = Chain(self.core)
         self.outsider = Outsider(self.chain)
-        self.peer_ids = {name: self._configure(node) for name, node in self.nodes.items()}
+        self.peer_ids = dict(zip(NAMES, introduce([*self.nodes.values()], THRESHOLD), strict=True))
         self.names = {peer_id: name for name, peer_id in self.peer_ids.items()}
         for node in self.nodes.values():
+            self._configure(node)
             node.start(f"-mocktime={now}")
         self.wait_for_links()
         self.nodes[NAMES[0]].call("createwallet", WALLET)
@@ -42,19 +42,12 @@ class Quorum:
             self.chain.extend(now, self.outsider.purse, ())
         self.mine(now, [self.outsider.split([self.chain.active[1].txs[0].coin()], CUSTOMERS)])
 
-    def _configure(self, node: Process) -> str:
-        address = f"/ip4/127.0.0.1/tcp/{node.reserve_port()}"
-        node.configure(f"cosignerbind={address}", "cosignerdiscovery=static", f"threshold={THRESHOLD}")
+    def _configure(self, node: Process) -> None:
         # After a start, a mempool then holds only what the wallet or the test has sent.
         node.configure("persistmempool=0", "keypool=20", "restoregap=100", "fallbackfee=0.0002")
         node.configure(*account(SHOP, "payer"), *account(THIEF, "administrator"))
         for user in STAFF[node.name]:
             node.configure(*account(user, "payer,approver"))
-        peer_id = subprocess.check_output(node.command("-printcosignerid"), text=True).strip()
-        for other in self.nodes.values():
-            if other is not node:
-                other.configure(f"cosigner={peer_id}@{address}")
-        return peer_id
 
     @property
     def running(self) -> list[Process]:
@@ -65,11 +58,7 @@ class Quorum:
         return self.nodes[name].call(method, *args, wallet=WALLET, **named)
 
     def wait_for_links(self) -> None:
-        def are_linked() -> bool:
-            counts = [sum(row["online"] for row in node.call("enumeratecosigners")) for node in self.running]
-            return all(count == len(counts) - 1 for count in counts)
-
-        eventually(lambda: expect(are_linked(), "the running members are not linked"))
+        wait_for_links(self.running)
 
     def wait_for_wallet(self, name: str) -> None:
         eventually(lambda: expect(WALLET in self.nodes[name].call("listwallets"), f"{name} has not loaded the wallet"))
