@@ -186,6 +186,13 @@ impl Daemon {
             "printtoconsole=0".to_owned(),
         ];
         lines.extend(self.options.conf.iter().cloned());
+        // Last, because the first value in a file wins. Benchmarks are optimized, and keep the defaults.
+        if cfg!(debug_assertions) {
+            // Unoptimized, setting up the default caches is nearly half of a start.
+            lines.push("maxsigcachesize=1".to_owned());
+            // On regtest, Core would walk the whole block index several times for each block.
+            lines.push("checkblockindex=20".to_owned());
+        }
         fs::write(self.datadir().join("bitcoin.conf"), lines.join("\n") + "\n").expect("bitcoin.conf can be written");
     }
 
@@ -316,6 +323,12 @@ impl Daemon {
 
     pub fn height(&self) -> i64 {
         self.call("getblockcount", json!([])).as_i64().expect("a height")
+    }
+
+    /// Returns the hashes of the new blocks.
+    #[track_caller]
+    pub fn mine(&self, blocks: u32, address: impl Into<Value>) -> Vec<String> {
+        serde_json::from_value(self.call("generatetoaddress", json!([blocks, address.into()]))).expect("hashes")
     }
 
     /// The blocks of the active chain after the genesis block, in hex.

@@ -30,9 +30,6 @@ pub const WALLET: &str = "w";
 const SPARES: usize = 2;
 /// Members agree on the epoch, and a returned one is repaired, within this; other builds may take the CPU.
 const SETTLED: Duration = Duration::from_secs(90);
-/// After a kill all agree on the epoch within one timeout of the protocol: three members give a ceremony up after 14 s
-/// without progress, look after ends every 3 s, and deal a share to whoever was left out. The rest is the CPU.
-const TIMEOUT: Duration = Duration::from_secs(30);
 const TYPES: [&str; 4] = ["legacy", "p2sh-segwit", "bech32", "bech32m"];
 /// Coinbases of each address type that the wallet starts with.
 const COINS_OF_TYPE: u32 = 3;

@@ -17,7 +17,7 @@ pub fn lacks(ability: &str, cause: impl Display) -> ! {
 }
 
 /// Waits until no other test of this process runs programs, and keeps the others waiting until the calling test ends. Such
-/// tests measure waits. `.config/nextest.toml` does the same for nextest.
+/// tests depend on the protocol's timeouts. `.config/nextest.toml` does the same for nextest.
 pub(crate) fn wait_for_turn() {
     static MACHINE: Mutex<()> = Mutex::new(());
     thread_local! {
@@ -27,6 +27,11 @@ pub(crate) fn wait_for_turn() {
     if std::thread::current().name().is_some_and(|name| !name.starts_with("tokio-")) {
         TURN.with(|_| ());
     }
+}
+
+/// A test's size: `full` under `contrib/long sizes`, else `short`.
+pub fn size<T>(short: T, full: T) -> T {
+    if std::env::var_os("KEYLESS_FULL_SIZE").is_some() { full } else { short }
 }
 
 /// Raises the limit on open files, which is often 1,024, and returns the new one.

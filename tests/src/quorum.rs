@@ -3,7 +3,7 @@
 use std::process::Command;
 use std::time::Duration;
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::daemon::{Daemon, Kind, Options, free_port};
 use crate::rpc::RpcClient;
@@ -138,6 +138,18 @@ impl Quorum {
                 member.call("listwallets", json!([])).as_array().expect("a list").contains(&json!(name))
             });
         }
+    }
+
+    /// Mines on member `m`, and waits until all running members have the blocks.
+    pub fn mine(&self, m: usize, blocks: u32, address: impl Into<Value>) {
+        self.members[m].mine(blocks, address);
+        self.sync_blocks();
+    }
+
+    /// Pays one bitcoin to each address from member 0, in one transaction.
+    pub fn pay_each(&self, wallet: &str, addresses: impl IntoIterator<Item = Value>) {
+        let output = |address: Value| (address.as_str().expect("an address").to_owned(), 1);
+        self.wallet(0, wallet).call("sendmany", json!(["", addresses.into_iter().map(output).collect::<Value>()]));
     }
 
     /// Until all running members have member 0's tip (or the first running one's).

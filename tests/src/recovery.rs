@@ -116,8 +116,10 @@ impl RecoveredWallet {
                 *last = json!(last.as_u64().expect("an index").min(max_index));
             }
         }
-        let options =
-            bitcoind.map_or_else(Options::keyless, |path| Options { program: Some(path.into()), ..Options::core() });
+        let options = bitcoind.map_or_else(
+            || Options::keyless().conf("keypool=10"),
+            |path| Options { program: Some(path.into()), ..Options::core() },
+        );
         let node = Daemon::start_new(options);
         blocks.iter().for_each(|block| drop(node.call("submitblock", json!([block]))));
         node.call("createwallet", json!({"wallet_name": "recovered", "blank": true}));

@@ -51,6 +51,8 @@ use tss_wallet::MemberId;
 use tss_wallet::wallet::keychain::{AddressType, Branch, ChainId, KeyId};
 
 const DEADLINE: Duration = Duration::from_secs(30);
+/// How often a payment may ask a liar that keeps it waiting. Each time costs one `SIGNING_SILENCE`.
+const MOST_WAITS: usize = 3;
 const FEE: u64 = 1_000;
 /// What liars and payers send to the thief, where nothing else is said: any policy here allows it.
 const PAID_SAT: u64 = 10_000_000;
@@ -72,17 +74,11 @@ fn member(quorum: &Quorum, index: usize) -> MemberId {
 /// Blocks for the wallet, and so many coins of one bitcoin of either kind.
 fn fund(quorum: &Quorum, each: usize) {
     let wallet = quorum.wallet(0, "w");
-    let mining = wallet.call("getnewaddress", json!([])).as_str().unwrap().to_owned();
-    quorum.members[0].call("generatetoaddress", json!([101, mining]));
-    quorum.sync_blocks();
-    for kind in ["bech32", "bech32m"] {
-        for _ in 0..each {
-            let to = wallet.call("getnewaddress", json!(["", kind]));
-            wallet.call("sendtoaddress", json!([to, 1]));
-        }
-    }
-    quorum.members[0].call("generatetoaddress", json!([1, mining]));
-    quorum.sync_blocks();
+    let mining = wallet.call("getnewaddress", json!([]));
+    quorum.mine(0, 101, mining.clone());
+    let kinds = ["bech32", "bech32m"].repeat(each);
+    quorum.pay_each("w", kinds.into_iter().map(|kind| wallet.call("getnewaddress", json!(["", kind]))));
+    quorum.mine(0, 1, mining);
 }
 
 /// Three members, a wallet with some coins, and the strict policy on the two honest ones.
@@ -208,7 +204,7 @@ impl Drop for Ends<'_> {
 }
 
 /// An honest member has a payment signed, in the wallet that the liars hold shares of, while they take part like this.
-/// Gives how long that took, and how many of them were asked.
+/// The call must succeed, so the node's signing timeout bounds the delay. Gives how long it took, and how many liars were asked.
 fn pays_beside(
     quorum: &Quorum,
     payer: usize,
@@ -254,7 +250,11 @@ fn pays_without(
         assert_eq!(answer["complete"], json!(true), "{behaviour:?} {kind}: {answer}");
         took
     });
-    let asked = asked.iter().filter(|asked| asked.load(Ordering::Relaxed) > 0).count();
+    let requests = Vec::from_iter(asked.into_iter().map(AtomicUsize::into_inner));
+    if behaviour.keeps_waiting() {
+        assert!(requests.iter().all(|count| *count <= MOST_WAITS), "{behaviour:?} {kind}: asked {requests:?} times");
+    }
+    let asked = requests.iter().filter(|count| **count > 0).count();
     if asked > 0 && kind != AddressType::Bech32m {
         // Signers that have failed with them come last for longer, unless the operator has looked after it.
         let liar = peer_name(&liars[0].me);

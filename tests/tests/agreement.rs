@@ -16,9 +16,8 @@ fn funded(name: &str) -> Quorum {
     let quorum = Quorum::start(2, 3, Discovery::Static);
     quorum.create_wallet(name);
     let to = quorum.wallet(0, name).call("getnewaddress", json!(["first"]));
-    quorum.members[0].call("generatetoaddress", json!([1, to]));
-    quorum.members[0].call("generatetoaddress", json!([100, BURN]));
-    quorum.sync_blocks();
+    quorum.members[0].mine(1, to);
+    quorum.mine(0, 100, BURN);
     for m in 0..3 {
         until_true("every member has the coin", DEADLINE, || balance(&quorum, m, name) == 5_000_000_000);
     }

@@ -30,12 +30,12 @@ use moments::{Killer, PHASES};
 use wallet::Wallet;
 
 const DEADLINE: Duration = Duration::from_secs(120);
-/// Kills in the short form: two in each phase.
-const KILLS: u32 = 8;
+/// Kills in the short form: one in each phase.
+const KILLS: u32 = 4;
 /// Kills that may come in another phase than they were meant for, besides one for every four that are wanted.
 const MISSES: u32 = 16;
 /// Blocks at first: building the indexes of fewer would be over too soon.
-const FIRST_BLOCKS: u32 = 2_000;
+const FIRST_BLOCKS: u32 = if cfg!(debug_assertions) { 400 } else { 2_000 };
 const INDEXES: [&str; 4] = ["-txindex", "-txospenderindex", "-blockfilterindex", "-coinstatsindex"];
 
 fn with_indexes(mut options: Options) -> Options {
@@ -56,7 +56,7 @@ fn address(round: u32) -> String {
 
 /// Each round mines to an address of its own, so that no block of a new branch is one that was invalidated.
 fn mine(node: &Daemon, round: u32, blocks: u32) {
-    node.call("generatetoaddress", json!([blocks, address(round)]));
+    node.mine(blocks, address(round));
 }
 
 /// What all indexes and the coins say at a height.

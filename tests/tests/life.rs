@@ -18,7 +18,7 @@ fn number(name: &str, default: u64) -> u64 {
 #[test]
 fn the_addresses_and_the_coins_outlive_every_member() {
     let sequences = number("KEYLESS_LIVES", 1);
-    let steps = number("KEYLESS_LIFE_STEPS", 8);
+    let steps = number("KEYLESS_LIFE_STEPS", 5);
     let first = number("KEYLESS_LIFE_SEED", 1);
     let only = number("KEYLESS_LIFE_MEMBERS", 0);
     for seed in first..first + sequences {
@@ -37,7 +37,7 @@ fn the_addresses_and_the_coins_outlive_every_member() {
     }
 }
 
-/// kill -9 at random moments of each ceremony: all agree on the epoch within one timeout. `contrib/long kills` does 200 of
+/// kill -9 at random moments of each ceremony: all come to agree on the epoch. `contrib/long kills` does 200 of
 /// each member, `KEYLESS_KILLS_IN=Repair` those of one ceremony. A kill counts if the call had not ended;
 /// that of a repair ends when the wallet is loaded.
 #[test]

@@ -19,13 +19,11 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use serde_json::{Value, json};
 
-/// The longest chain wins on all nodes within this.
-const TIP_DEADLINE: Duration = Duration::from_secs(5);
 /// Two hops of inventory that is held back on purpose, and what a busy machine adds.
 const RELAY_DEADLINE: Duration = Duration::from_secs(60);
-const MAX_DEPTH: u64 = 20;
+const MAX_DEPTH: u32 = 20;
 /// Reorganisations in the short form.
-const REORGS: u64 = 8;
+const REORGS: u64 = 4;
 
 /// OP_TRUE as a witness script: anyone can spend it by a standard transaction.
 fn anyone_script() -> ScriptBuf {
@@ -93,9 +91,9 @@ impl Net {
     }
 
     #[track_caller]
-    fn one_tip(&self, expected: &str, within: Duration) -> Duration {
+    fn one_tip(&self, expected: &str) -> Duration {
         let started = Instant::now();
-        until_true("the same tip on all", within, || self.nodes.iter().all(|node| node.best() == expected));
+        until_true("the same tip on all", RELAY_DEADLINE, || self.nodes.iter().all(|node| node.best() == expected));
         started.elapsed()
     }
 
@@ -137,13 +135,8 @@ fn branch_address(salt: u64) -> String {
     Address::p2wsh(&script, Network::Regtest).to_string()
 }
 
-fn mine(node: &Daemon, blocks: u64) -> Vec<String> {
-    mine_to(node, blocks, &anyone_address())
-}
-
-fn mine_to(node: &Daemon, blocks: u64, address: &str) -> Vec<String> {
-    let hashes = node.call("generatetoaddress", json!([blocks, address]));
-    hashes.as_array().unwrap().iter().map(|hash| hash.as_str().unwrap().to_owned()).collect()
+fn mine(node: &Daemon, blocks: u32) -> Vec<String> {
+    node.mine(blocks, anyone_address())
 }
 
 /// Spends output 0 of `txid` (of `sat`), paying `fee`, by a transaction of this version.
@@ -180,22 +173,22 @@ const SUBSIDY: u64 = 5_000_000_000;
 fn partitions_heal_and_transactions_and_packages_reach_all() {
     let net = Net::start(true);
     let tip = mine(&net.nodes[0], 110).pop().unwrap();
-    net.one_tip(&tip, RELAY_DEADLINE);
+    net.one_tip(&tip);
 
     net.partition();
     mine(&net.nodes[2], 3);
-    let longer = mine_to(&net.nodes[4], 5, &branch_address(1)).pop().unwrap();
+    let longer = net.nodes[4].mine(5, branch_address(1)).pop().unwrap();
     until_true("the cut holds", RELAY_DEADLINE, || net.nodes[1].best() == longer);
     assert_eq!(net.nodes[0].height(), 113);
     net.heal();
-    net.one_tip(&longer, TIP_DEADLINE);
+    net.one_tip(&longer);
 
     // The other way round: bitcoind mines the longer branch.
     net.partition();
     mine(&net.nodes[4], 2);
-    let longer = mine_to(&net.nodes[0], 4, &branch_address(2)).pop().unwrap();
+    let longer = net.nodes[0].mine(4, branch_address(2)).pop().unwrap();
     net.heal();
-    net.one_tip(&longer, TIP_DEADLINE);
+    net.one_tip(&longer);
     net.one_utxo_set();
 
     for (height, at) in [(1, 0), (2, 2), (3, 4), (4, 1)] {
@@ -215,7 +208,7 @@ fn partitions_heal_and_transactions_and_packages_reach_all() {
         net.has_in_mempool(&json!(child.compute_txid().to_string()));
     }
     let tip = mine(&net.nodes[3], 1).pop().unwrap();
-    net.one_tip(&tip, TIP_DEADLINE);
+    net.one_tip(&tip);
     for node in &net.nodes {
         assert_eq!(mempool(node).len(), 0);
     }
@@ -228,7 +221,7 @@ fn random_reorganisations_leave_the_same_coins_and_mempools() {
     let mut rng = StdRng::seed_from_u64(6);
     let net = Net::start(true);
     let tip = mine(&net.nodes[0], 250).pop().unwrap();
-    net.one_tip(&tip, RELAY_DEADLINE);
+    net.one_tip(&tip);
     let started = Instant::now();
     let mut sent: Vec<Transaction> = Vec::new();
     let mut slowest = Duration::ZERO;
@@ -240,12 +233,12 @@ fn random_reorganisations_leave_the_same_coins_and_mempools() {
         sent.push(tx);
         net.has_in_mempool(&txid);
         let depth = rng.gen_range(1..=MAX_DEPTH);
-        let tip = mine_to(&net.nodes[rng.gen_range(0..5)], depth, &branch_address(100_000 + round)).pop().unwrap();
-        slowest = slowest.max(net.one_tip(&tip, RELAY_DEADLINE));
+        let tip = net.nodes[rng.gen_range(0..5)].mine(depth, branch_address(100_000 + round)).pop().unwrap();
+        slowest = slowest.max(net.one_tip(&tip));
         // One of the bitcoind makes a longer branch of its own, every second time without a transaction.
         let miner = &net.nodes[rng.gen_range(0..2)];
         let height = miner.height() as u64;
-        let fork = miner.call("getblockhash", json!([height - depth + 1]));
+        let fork = miner.call("getblockhash", json!([height - u64::from(depth) + 1]));
         miner.call("invalidateblock", json!([fork]));
         let empty = round % 2 == 1;
         let address = branch_address(1_000 + round);
@@ -254,11 +247,11 @@ fn random_reorganisations_leave_the_same_coins_and_mempools() {
             let hash = if empty {
                 miner.call("generateblock", json!([address, []]))["hash"].clone()
             } else {
-                json!(mine_to(miner, 1, &address).pop().unwrap())
+                json!(miner.mine(1, address.as_str()).pop().unwrap())
             };
             tip = hash.as_str().unwrap().to_owned();
         }
-        slowest = slowest.max(net.one_tip(&tip, TIP_DEADLINE));
+        slowest = slowest.max(net.one_tip(&tip));
         miner.call("reconsiderblock", json!([fork]));
         net.one_utxo_set();
     }

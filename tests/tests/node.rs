@@ -26,6 +26,7 @@ use std::time::Duration;
 use bitcoin::consensus::encode;
 use bitcoin::{Address, Network, ScriptBuf, Transaction, Witness};
 use keyless_tests::daemon::{bitcoin_cli, built, free_port};
+use keyless_tests::machine::size;
 use keyless_tests::wait::until_true;
 use keyless_tests::{Daemon, Kind, Options};
 use serde_json::{Value, json};
@@ -71,22 +72,25 @@ fn same_tip(nodes: &[&Daemon], within: Duration) {
 }
 
 #[test]
-fn a_chain_of_5000_blocks_comes_from_bitcoind_and_own_blocks_go_back() {
+fn a_long_chain_comes_from_bitcoind_and_own_blocks_go_back() {
+    // More than one message of headers, and two download windows.
+    let length = size(2_100, 5_000);
     let core = Daemon::start_new(Options::core().arg("-checkblockindex=0"));
-    mine(&core, 5_000);
+    mine(&core, length);
+    let length = i64::from(length);
     let keyless = Daemon::start_new(Options::keyless().arg("-disablewallet").arg("-checkblockindex=0"));
     connect(&keyless, &core);
-    until_true("5,000 blocks", SYNC_DEADLINE, || keyless.height() == 5_000);
+    until_true("all blocks", SYNC_DEADLINE, || keyless.height() == length);
     same_tip(&[&core, &keyless], SYNC_DEADLINE);
 
     mine(&keyless, 3);
-    until_true("own blocks reach bitcoind", SYNC_DEADLINE, || core.height() == 5_003);
+    until_true("own blocks reach bitcoind", SYNC_DEADLINE, || core.height() == length + 3);
 
     // bitcoind connecting to us, after the first connection is gone.
     keyless.call("disconnectnode", json!([format!("127.0.0.1:{}", core.p2p_port)]));
     connect(&core, &keyless);
     mine(&core, 2);
-    until_true("blocks over an inbound connection", SYNC_DEADLINE, || keyless.height() == 5_005);
+    until_true("blocks over an inbound connection", SYNC_DEADLINE, || keyless.height() == length + 5);
     let set = |node: &Daemon| node.call("gettxoutsetinfo", json!(["muhash"]))["muhash"].clone();
     assert_eq!(set(&core), set(&keyless));
 }

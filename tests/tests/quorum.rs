@@ -47,7 +47,7 @@ mod webhooks;
 use std::io::Write;
 use std::net::TcpStream;
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use keyless_tests::daemon::built;
 use keyless_tests::quorum::Discovery;
@@ -75,8 +75,7 @@ fn address(wallet: &RpcClient, kind: &str) -> String {
 }
 
 fn mine(quorum: &Quorum, m: usize, blocks: u32, to: &str) {
-    quorum.members[m].call("generatetoaddress", json!([blocks, to]));
-    quorum.sync_blocks();
+    quorum.mine(m, blocks, to);
 }
 
 /// 101 blocks to the wallet, then one coin of each type.
@@ -84,10 +83,7 @@ fn fund(quorum: &Quorum, name: &str) {
     let wallet = quorum.wallet(0, name);
     let mining = address(&wallet, "bech32");
     mine(quorum, 0, 101, &mining);
-    for kind in TYPES {
-        let to = address(&wallet, kind);
-        wallet.call("sendtoaddress", json!([to, 1]));
-    }
+    quorum.pay_each(name, TYPES.map(|kind| json!(address(&wallet, kind))));
     mine(quorum, 0, 1, &mining);
 }
 
@@ -239,26 +235,25 @@ fn members_find_each_other_by_mdns() {
     assert!(address(&wallet, "bech32").starts_with("bcrt1q"));
 }
 
+/// The simulation bounds the delays, in `signing::member_faults`.
 #[test]
-fn one_lost_member_costs_little_two_are_named_and_a_return_needs_no_command() {
+fn one_lost_member_stops_no_payment_two_are_named_and_a_return_needs_no_command() {
     let mut quorum = Quorum::start(2, 3, Discovery::Static);
     quorum.create_wallet("w");
     fund(&quorum, "w");
     let wallet = quorum.wallet(0, "w");
     let to = address(&wallet, "bech32");
-    let normal = timed(|| wallet.call("sendtoaddress", json!([to, "0.1"])));
+    wallet.call("sendtoaddress", json!([to, "0.1"]));
 
     quorum.members[1].kill9();
-    let first = timed(|| wallet.call("sendtoaddress", json!([to, "0.1"])));
-    assert!(first <= normal + Duration::from_secs(2), "{first:?} after {normal:?}");
-    let later = timed(|| wallet.call("sendtoaddress", json!([to, "0.1"])));
-    assert!(later <= normal + Duration::from_millis(500), "the dead one is waited for once: {later:?}");
+    for _ in 0..2 {
+        wallet.call("sendtoaddress", json!([to, "0.1"]));
+    }
 
     quorum.members[2].kill9();
     let before = wallet.call("getbalances", json!([]))["mine"].clone();
-    let start = Instant::now();
     let failure = wallet.fail("sendtoaddress", json!([to, "0.1"]));
-    assert!(start.elapsed() <= Duration::from_secs(3), "{:?}", start.elapsed());
+    assert_eq!(failure.data["reason"], "too_few_members", "it does not wait for the signing timeout: {failure}");
     for lost in [1, 2] {
         assert!(failure.message.contains(&quorum.peer_ids[lost]), "{failure} names {}", quorum.peer_ids[lost]);
     }
@@ -278,12 +273,6 @@ fn one_lost_member_costs_little_two_are_named_and_a_return_needs_no_command() {
     until_true("and coordinates", DEADLINE, || {
         returned.wallet("w").try_call("sendtoaddress", json!([to, "0.1"])).is_ok()
     });
-}
-
-fn timed<T>(call: impl FnOnce() -> T) -> Duration {
-    let start = Instant::now();
-    call();
-    start.elapsed()
 }
 
 #[test]

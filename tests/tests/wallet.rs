@@ -1,10 +1,12 @@
-//! The wallet as programs, twins and crowds see it, with real processes.
+//! The wallet as programs, bitcoind and crowds see it, with real processes.
 //!
 //! Lengths come from the environment where `contrib/long` sets them; without, each test takes seconds.
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 #[path = "wallet/automine.rs"]
 mod automine;
+#[path = "wallet/beside_core.rs"]
+mod beside_core;
 #[path = "wallet/client.rs"]
 mod client;
 #[path = "wallet/coins.rs"]
@@ -25,8 +27,6 @@ mod regtest;
 mod retries;
 #[path = "wallet/shared.rs"]
 mod shared;
-#[path = "wallet/twin.rs"]
-mod twin;
 
 use std::time::{SystemTime, UNIX_EPOCH};
 

@@ -11,15 +11,12 @@ use keyless_tests::wait::until_true;
 use keyless_tests::{Daemon, Kind, Options};
 use serde_json::json;
 
-use super::{
-    Net, RELAY_DEADLINE, SUBSIDY, TIP_DEADLINE, branch_address, coinbase, disconnect, hex, mempool, mine, mine_to,
-    spend,
-};
+use super::{Net, RELAY_DEADLINE, SUBSIDY, branch_address, coinbase, disconnect, hex, mempool, mine, spend};
 
 /// Headers of one message, and too little work.
-const FEW_BLOCKS: u64 = 1_900;
+const FEW_BLOCKS: u32 = 1_900;
 /// With those, more headers than one message holds, and work enough.
-const MORE_BLOCKS: u64 = 400;
+const MORE_BLOCKS: u32 = 400;
 /// Work of 2,200 blocks: what the first 2,000 headers do not reach.
 const MINIMUM_WORK: &str = "-minimumchainwork=0x1130";
 /// Of them 11 are kept for outgoing connections.
@@ -30,16 +27,16 @@ const INBOUND: usize = MAX_CONNECTIONS - 11;
 fn strangers_heal_partitions_and_relay_what_they_hold_back() {
     let net = Net::start(false);
     let tip = mine(&net.nodes[0], 110).pop().unwrap();
-    net.one_tip(&tip, RELAY_DEADLINE);
+    net.one_tip(&tip);
     for node in &net.nodes {
         let peers = node.call("getpeerinfo", json!([]));
         assert!(peers.as_array().unwrap().iter().all(|peer| peer["permissions"] == json!([])), "{peers}");
     }
     net.partition();
     mine(&net.nodes[2], 3);
-    let longer = mine_to(&net.nodes[4], 5, &branch_address(1)).pop().unwrap();
+    let longer = net.nodes[4].mine(5, branch_address(1)).pop().unwrap();
     net.heal();
-    net.one_tip(&longer, TIP_DEADLINE);
+    net.one_tip(&longer);
     let started = Instant::now();
     let txids = [(1, 0), (2, 2), (3, 4)].map(|(height, at)| {
         let tx = spend(&coinbase(&net.nodes[0], height), SUBSIDY, 10_000, 2);
@@ -48,7 +45,7 @@ fn strangers_heal_partitions_and_relay_what_they_hold_back() {
     txids.iter().for_each(|txid| net.has_in_mempool(txid));
     println!("transactions reached all after {:?}", started.elapsed());
     let tip = mine(&net.nodes[3], 1).pop().unwrap();
-    net.one_tip(&tip, TIP_DEADLINE);
+    net.one_tip(&tip);
     assert!(net.nodes.iter().all(|node| mempool(node).is_empty()));
     net.one_utxo_set();
 }
@@ -60,6 +57,8 @@ fn headers_of_little_work_are_fetched_twice_and_a_chain_that_stays_below_is_not_
             Kind::Core => Options::core().arg("-checkblockindex=0"),
             Kind::Keyless => Options::keyless().arg("-disablewallet").arg("-checkblockindex=0"),
         };
+        // Without a mempool a node keeps no fee statistics, which are a third of the cost of an empty block.
+        let options = |kind| options(kind).arg("-blocksonly");
         let source = Daemon::start_new(options(from));
         mine(&source, FEW_BLOCKS);
         let node = Daemon::start_new(options(to).arg(MINIMUM_WORK).arg("-debug=net"));

@@ -6,6 +6,7 @@ use std::process::Command;
 use bitcoin::hashes::{Hash, sha256};
 use keyless_tests::daemon::built;
 use keyless_tests::fixture::{Fixture, PASSPHRASE, RELEASES};
+use keyless_tests::machine::size;
 use keyless_tests::quorum::Discovery;
 use keyless_tests::recovery::{OfflineMachine, RecoveredWallet};
 use keyless_tests::wait::until_true;
@@ -22,8 +23,12 @@ pub(super) const XPRV: &str =
 const WIF: &str = "cMahea7zqjxrtgAbB7LSGbcQUr1uX1ojuat9jZodMN87JcbXMTcA";
 const UNCOMPRESSED_WIF: &str = "91avARGdfge8E4tZfYLoxeJ5sGBdNJQH4kvjJoQFacbgwmaKkrx";
 pub(super) const STRANGER: &str = "bcrt1qqyqszqgpqyqszqgpqyqszqgpqyqszqgpvxat9t";
-const FAR_INDEX: u64 = 2_500;
 const COIN: i64 = 100_000_000;
+
+/// The index of the last address with a coin. Even the short one is beyond a member's key pool.
+fn far_index() -> u64 {
+    size(60, 2_500)
+}
 
 pub(super) fn checked(node: &Daemon, descriptor: &str) -> String {
     format!("{descriptor}#{}", node.call("getdescriptorinfo", json!([descriptor]))["checksum"].as_str().unwrap())
@@ -53,7 +58,9 @@ pub(super) fn fund(node: &Daemon, wallet: &RpcClient, addresses: &[Value]) -> i6
 
 #[track_caller]
 fn assert_sweeps(blocks: &[Value], requests: &Value, balance: i64, coins: usize) {
-    let recovered = RecoveredWallet::import(blocks, requests, FAR_INDEX + 500);
+    let ends = requests.as_array().unwrap().iter().filter_map(|request| request["range"][1].as_u64());
+    assert!(ends.min() >= Some(2_500), "an export reaches addresses that its files do not know of");
+    let recovered = RecoveredWallet::import(blocks, requests, far_index() + size(200, 500));
     assert_eq!(sat(&recovered.wallet.call("getbalance", json!([]))), balance);
     assert_eq!(recovered.sweep(STRANGER), coins);
 }
@@ -87,7 +94,7 @@ fn backups_or_papers_recover_every_coin_of_a_quorum_before_and_after_a_reshare()
     addresses.extend(
         ["legacy", "p2sh-segwit", "bech32", "bech32m"].map(|kind| wallet.call("getnewaddress", json!(["", kind]))),
     );
-    addresses.extend(Vec::from_iter((0..=FAR_INDEX).map(|_| wallet.call("getnewaddress", json!([])))).pop());
+    addresses.extend(Vec::from_iter((0..=far_index()).map(|_| wallet.call("getnewaddress", json!([])))).pop());
     let balance = fund(node, &wallet, &addresses);
     let blocks = node.blocks();
     quorum.wallet(2, "w").call("encryptwallet", json!([PASSPHRASE]));

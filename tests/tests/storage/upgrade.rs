@@ -8,7 +8,7 @@ use std::process::Command;
 use keyless_tests::fixture::{
     ENCRYPTED_MEMBER, Fixture, PASSPHRASE, RELEASES, SOLO, answers, backup_answers, history_answers, member_dir,
 };
-use keyless_tests::machine::lacks;
+use keyless_tests::machine::{lacks, size};
 use keyless_tests::wait::until;
 use keyless_tests::{Kind, RpcClient};
 use serde_json::{Value, json};
@@ -64,7 +64,7 @@ fn spend_with_both_schemes(wallet: &RpcClient) {
 
 #[test]
 fn a_released_quorum_opens_whole_and_every_pair_signs() {
-    for fixture in RELEASES.map(Fixture::unpack) {
+    for (number, fixture) in RELEASES.map(Fixture::unpack).into_iter().enumerate() {
         let mut quorum = fixture.quorum();
         // Each member is read alone, because connected members share their records.
         for member in 0..3 {
@@ -80,7 +80,9 @@ fn a_released_quorum_opens_whole_and_every_pair_signs() {
         let rows = fixture.recorded["member0"]["w"]["listtransactions"].as_array().unwrap();
         let rent = rows.iter().find(|row| row["comment"] == "rent").unwrap();
         assert_eq!(quorum.wallet(0, "w").call("sendtoaddress", again), rent["txid"]);
-        for absent in 0..3 {
+        // In the short form the pairs take turns, and only the latest release has all three sign.
+        let pairs = if number + 1 == RELEASES.len() { 3 } else { size(1, 3) };
+        for absent in (number..number + pairs).map(|turn| turn % 3) {
             quorum.members[0].call("generatetoaddress", json!([1, AWAY]));
             quorum.sync_blocks();
             quorum.wallet(ENCRYPTED_MEMBER, "w").call("walletpassphrase", json!([PASSPHRASE, 600]));

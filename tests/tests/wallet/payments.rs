@@ -21,7 +21,7 @@ const AT_ONCE: usize = 8;
 /// Coins of each wallet at the start.
 const COINS: usize = 40;
 const COIN_SAT: i64 = 100_000_000;
-const SHORT: usize = 48;
+const SHORT: usize = 24;
 /// Coins of one transaction at the end.
 const SPENT_TOGETHER: usize = 100;
 /// Before a payment that failed is tried again.

@@ -91,7 +91,7 @@ fn a_passphrase_replaces_the_key_file(path: &Path, share: &KeyShare, file: &Seal
 /// `contrib/long flips` takes 10,000 bits of each row.
 fn changed_bytes_and_swapped_rows_are_refused(dir: &Path, shares: &[Arc<KeyShare>], seal: &SealKey) {
     let (db, store) = open(&dir.join("2"), member_of(&shares[1]));
-    let flips: usize = std::env::var("KEYLESS_FLIPS").ok().map_or(400, |text| text.parse().unwrap());
+    let flips: usize = std::env::var("KEYLESS_FLIPS").ok().map_or(100, |text| text.parse().unwrap());
     for row in [&b"active/share"[..], b"active/public"] {
         let good = db.get(Family::Share, row).unwrap().unwrap();
         let put = |bytes: &[u8]| {

@@ -404,7 +404,7 @@ fn received_counts_confirmed_payments_by_script() {
 /// hears only the final chain agrees.
 #[test]
 fn sums_are_exact_after_any_history() {
-    for seed in 0..12 {
+    for seed in crate::support::seeds(4) {
         let mut scene = Scene::new();
         scene.rng = rand::rngs::StdRng::seed_from_u64(seed);
         scene.fund(AddressType::Bech32, &[5 * BTC, 7 * BTC, BTC / 2]);

@@ -214,7 +214,7 @@ impl Pair {
 
 #[test]
 fn a_paged_wallet_answers_as_one_in_memory_through_random_events() {
-    for seed in 0..12 {
+    for seed in crate::support::seeds(3) {
         let mut pair = Pair::new(seed, seed as usize % 3);
         let mut most_archived = 0;
         for _ in 0..100 {

@@ -305,7 +305,7 @@ fn dust_is_cores_for_each_type() {
 
 #[test]
 fn amounts_add_up_to_the_satoshi_for_any_coins_and_payments() {
-    for seed in 0..60 {
+    for seed in crate::support::seeds(20) {
         let mut scene = Scene::new();
         scene.rng = rand::rngs::StdRng::seed_from_u64(seed);
         let kind = AddressType::ALL[scene.rng.gen_range(0..4)];
