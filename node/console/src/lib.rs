@@ -7,8 +7,7 @@
 //!
 //! | module | holds |
 //! | --- | --- |
-//! | `results` | the types of RPC results |
-//! | `wording` | the node's messages in the console's words |
+//! | `results` | the results of Bitcoin Core's methods |
 //! | `node`, `feed` | the interface to the node: calls and events |
 //! | `offers` | which pages and forms a role is offered |
 //! | `origin`, `tls`, `config` | the names under which the console is served, its certificate and its settings |
@@ -55,7 +54,6 @@ mod subscriptions;
 mod tls;
 mod upload;
 mod view;
-mod wording;
 
 pub use config::Config;
 pub use feed::Feed;

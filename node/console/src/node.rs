@@ -4,11 +4,10 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use keyless_api::approvals::Request;
 use serde::Deserialize as _;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-
-use crate::results::payment::Request;
 
 /// The node's RPC server, as the console uses it.
 #[async_trait]
@@ -74,6 +73,7 @@ pub enum ErrorKind {
 impl CallError {
     pub(crate) const INVALID_INPUT: i32 = -8;
     pub(crate) const NOT_FOUND: i32 = -5;
+    pub(crate) const LOCKED: i32 = -13;
     pub(crate) const NO_WALLET: i32 = -18;
     pub(crate) const WARMING_UP: i32 = -28;
     pub(crate) const UNKNOWN_METHOD: i32 = -32601;
@@ -169,13 +169,18 @@ impl Client {
 
     /// The requests of these wallets, and the invitations. With `review`, they say what is unusual, which takes longer.
     pub async fn pending_approvals(&self, wallets: &[String], review: bool) -> CallResult<Vec<Request>> {
-        serde_json::from_value(self.pending_rows(wallets, true, review).await?.into()).map_err(unreadable)
+        Ok(self.pending_rows(wallets, true, review).await?.into_iter().map(|(request, _)| request).collect())
     }
 
     /// The pending approvals of these wallets, each with a `wallet` field, and with `invitations` also the requests to
-    /// join a wallet. The oldest comes first.
-    pub async fn pending_rows(&self, wallets: &[String], invitations: bool, review: bool) -> CallResult<Vec<Value>> {
-        let mut requests: Vec<Value> = Vec::new();
+    /// join a wallet. The oldest comes first. Each comes with its JSON, for subscribers.
+    pub async fn pending_rows(
+        &self,
+        wallets: &[String],
+        invitations: bool,
+        review: bool,
+    ) -> CallResult<Vec<(Request, Value)>> {
+        let mut requests: Vec<(Request, Value)> = Vec::new();
         // Without a wallet the call also lists the requests of the only loaded wallet, so it comes last.
         for wallet in wallets.iter().map(|name| Some(name.as_str())).chain(invitations.then_some(None)) {
             // Only a review shows the requests with their rejections. Menus and feeds just peek.
@@ -199,17 +204,18 @@ impl Client {
                     _ => continue,
                 };
             for mut row in rows {
+                let mut request = Request::deserialize(&row).map_err(unreadable)?;
                 // A wallet's request may have arrived since that wallet's turn, and is no invitation.
                 let is_late = wallet.is_none()
-                    && row["wallet"].as_str().is_some_and(|name| wallets.iter().any(|own| own == name))
-                    && row["txid"].is_string();
-                if !is_late && !requests.iter().any(|known| known["id"] == row["id"]) {
-                    row["wallet"] = json!(wallet);
-                    requests.push(row);
+                    && request.wallet.as_ref().is_some_and(|name| wallets.contains(name))
+                    && request.txid.is_some();
+                if !is_late && !requests.iter().any(|(known, _)| known.id == request.id) {
+                    (request.wallet, row["wallet"]) = (wallet.map(str::to_owned), json!(wallet));
+                    requests.push((request, row));
                 }
             }
         }
-        requests.sort_by_key(|row| row["asked"].as_i64());
+        requests.sort_by_key(|(request, _)| request.asked);
         Ok(requests)
     }
 }

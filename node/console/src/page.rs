@@ -10,6 +10,7 @@ use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Redirect, Response};
 use bitcoin::Network;
+use keyless_api::approvals::Request as Approval;
 use maud::{Markup, html};
 use serde::Deserialize;
 
@@ -18,7 +19,6 @@ use crate::form::Form;
 use crate::markup::Tone;
 use crate::node::{CallError, CallResult, Client, ErrorKind};
 use crate::outcome::Outcome;
-use crate::results::payment::Request as Approval;
 use crate::sessions::{Session, same_token};
 use crate::{cookie, standalone};
 
@@ -177,7 +177,7 @@ impl Page {
     }
 
     pub fn finish_with(&self, path: &str, pairs: &[(&str, &str)], outcome: CallResult<Outcome>) -> Response {
-        let outcome = outcome.unwrap_or_else(|error| Outcome { notices: vec![notice(error)], ..self.retyped() });
+        let outcome = outcome.unwrap_or_else(|error| Outcome { notices: notices(error), ..self.retyped() });
         let id = self.session.keep(outcome).to_string();
         self.redirect(path, &[pairs, &[("outcome", id.as_str())]].concat())
     }
@@ -194,10 +194,11 @@ pub fn download(name: &str, bytes: Vec<u8>) -> Response {
     ([(CONTENT_TYPE, "application/octet-stream"), (CONTENT_DISPOSITION, disposition.as_str())], bytes).into_response()
 }
 
-/// The `data` of an error of the kind [`ErrorKind::AwaitingApproval`].
+/// The `data` of an error.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Awaited {
+struct ErrorData {
+    reason: String,
     waiting_for: Vec<String>,
     missing: Vec<Absent>,
 }
@@ -208,12 +209,24 @@ struct Absent {
     reason: String,
 }
 
-/// A change that waits for approval ends its call with an error, although nothing has gone wrong.
-fn notice(error: CallError) -> (Tone, String) {
-    if error.kind != ErrorKind::AwaitingApproval {
-        return (Tone::Bad, error.message);
+/// An error, and the page that deals with its reason.
+pub fn notices(error: CallError) -> Vec<(Tone, String)> {
+    let data: ErrorData = error.data.and_then(|data| serde_json::from_value(*data).ok()).unwrap_or_default();
+    if error.kind == ErrorKind::AwaitingApproval {
+        return vec![awaited(data)];
     }
-    let data: Awaited = error.data.and_then(|data| serde_json::from_value(*data).ok()).unwrap_or_default();
+    let pointer = match data.reason.as_str() {
+        _ if error.code == CallError::LOCKED => "The Share and backup page unlocks this node's share.",
+        "frozen" => "The Overview page shows the freeze, and lets an administrator lift it.",
+        "share_outdated" | "suspended" | "too_few_members" => "The Members page shows what to do.",
+        "coins_reserved" => "The Approvals page shows the waiting payments.",
+        _ => return vec![(Tone::Bad, error.message)],
+    };
+    vec![(Tone::Bad, error.message), (Tone::Plain, pointer.to_owned())]
+}
+
+/// A change that waits for approval ends its call with an error, although nothing has gone wrong.
+fn awaited(data: ErrorData) -> (Tone, String) {
     let list = |label: &str, members: Vec<String>| {
         if members.is_empty() { String::new() } else { format!("; {label}: {}", members.join(", ")) }
     };

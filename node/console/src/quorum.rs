@@ -1,15 +1,18 @@
 //! A wallet's quorum, as the node reports it. Only the node decides whether it can sign.
 
+use keyless_api::members::Cosigner;
+use keyless_api::policy::PolicyInfo;
+use keyless_api::quorum::{Health, Member, QuorumInfo};
+
 use crate::markup::Tone;
 use crate::markup::format::count;
 use crate::node::{CallResult, Client};
 use crate::page::Page;
-use crate::results::policy::PolicyInfo;
-use crate::results::quorum::{Cosigner, Health, Member, QuorumInfo};
 use crate::results::wallet::WalletInfo;
 
 pub struct Quorum {
     pub info: QuorumInfo,
+    pub health: Health,
     pub cosigners: Vec<Cosigner>,
     pub wallet: WalletInfo,
     /// `None` if it cannot be read.
@@ -29,8 +32,9 @@ impl Quorum {
         if wallet.quorum.is_none() {
             return Ok(None);
         }
-        let (info, cosigners) = (rpc.get("getquoruminfo").await?, rpc.get("enumeratecosigners").await?);
-        Ok(Some(Self { info, cosigners, wallet, policy: rpc.get("getsigningpolicy").await.ok() }))
+        let mut info: QuorumInfo = rpc.get("getquoruminfo").await?;
+        let (health, cosigners) = (info.health.take().unwrap_or_default(), rpc.get("enumeratecosigners").await?);
+        Ok(Some(Self { info, health, cosigners, wallet, policy: rpc.get("getsigningpolicy").await.ok() }))
     }
 
     pub fn members(&self) -> &[Member] {
@@ -42,7 +46,7 @@ impl Quorum {
     }
 
     pub fn threshold(&self) -> usize {
-        self.info.threshold
+        self.info.threshold.into()
     }
 
     pub fn is_embedded(&self) -> bool {
@@ -66,10 +70,6 @@ impl Quorum {
         self.cosigners.iter().find(|peer| peer.peerid == member.peerid)
     }
 
-    pub fn health(&self) -> &Health {
-        &self.info.health
-    }
-
     pub fn passphrase_state(&self) -> (Tone, String) {
         let (tone, text) = match (self.is_encrypted(), self.is_locked()) {
             (false, _) => (Tone::Warn, "The share is stored without one."),
@@ -81,7 +81,7 @@ impl Quorum {
 
     /// Which policy this member has.
     pub fn policy_state(&self) -> (Tone, String) {
-        if let Some(rule) = self.health().reasons.iter().find_map(|reason| reason.rule.as_ref()) {
+        if let Some(rule) = self.health.reasons.iter().find_map(|reason| reason.rule.as_ref()) {
             return (Tone::Warn, format!("The rule \"{rule}\" cannot be met now."));
         }
         match &self.policy {
@@ -90,14 +90,15 @@ impl Quorum {
             Some(PolicyInfo { version: 0, .. }) => (Tone::Warn, "The regtest default signs every payment.".to_owned()),
             Some(PolicyInfo { version, policy: Some(policy), .. }) => {
                 let tone = if policy.rules.is_empty() { Tone::Warn } else { Tone::Good };
-                (tone, format!("Version {version}, with {}.", count(policy.rules.len() as i64, "rule")))
+                (tone, format!("Version {version}, with {}.", count(policy.rules.len(), "rule")))
             }
         }
     }
 
     /// Whether this member's share has a current and verified backup.
     pub fn backup_state(&self) -> (Tone, String) {
-        match (self.info.last_backup_epoch, self.info.backup_outdated) {
+        let backup = self.info.backup.clone().unwrap_or_default();
+        match (backup.last_backup_epoch, backup.backup_outdated) {
             (None, _) => (Tone::Warn, "This share has no backup.".to_owned()),
             (Some(epoch), true) => (Tone::Warn, format!("The backup of epoch {epoch} is outdated.")),
             (Some(epoch), false) if !self.info.backup_verified => {

@@ -4,12 +4,15 @@
 //! RPC as the subscriber's user, and sent at once and after every change. Each subscription is a task of its own, so
 //! only that task ever waits for a subscriber.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use jsonrpsee::core::RegisterMethodError;
 use jsonrpsee::core::server::SendTimeoutError;
 use jsonrpsee::{Extensions, PendingSubscriptionSink, RpcModule, SubscriptionSink};
+use keyless_api::quorum::Session;
+use serde::Deserialize as _;
 use serde_json::{Value, json};
 use tokio::sync::broadcast;
 use tracing::warn;
@@ -120,7 +123,8 @@ async fn send_states(topic: Topic, feed: &Feed, client: &Client, sink: &Subscrip
         };
         let state = match topic {
             Topic::Approvals => {
-                client.pending_rows(&wallets, client.wallet.is_none(), false).await.ok().map(Value::from)
+                let rows = client.pending_rows(&wallets, client.wallet.is_none(), false).await;
+                rows.ok().map(|rows| rows.into_iter().map(|(_, row)| row).collect())
             }
             Topic::Members => members(client, &wallets).await,
             _ => progress(client, &wallets).await,
@@ -150,13 +154,13 @@ async fn members(client: &Client, wallets: &[String]) -> Option<Value> {
 
 async fn progress(client: &Client, wallets: &[String]) -> Option<Value> {
     let chain = client.get::<Value>("getblockchaininfo").await.ok()?;
-    let (mut rescans, mut sessions) = (Vec::new(), Vec::<Value>::new());
+    let (mut rescans, mut sessions, mut listed) = (Vec::new(), Vec::new(), HashSet::new());
     // Without a wallet, `listsigningsessions` adds the sessions that create one.
     for wallet in wallets.iter().map(|name| Some(name.as_str())).chain(client.wallet.is_none().then_some(None)) {
         let client = client.for_wallet(wallet);
         if let Ok(Value::Array(rows)) = client.get::<Value>("listsigningsessions").await {
             for mut row in rows {
-                if !sessions.iter().any(|known| known["id"] == row["id"]) {
+                if Session::deserialize(&row).is_ok_and(|session| listed.insert(session.id)) {
                     row["wallet"] = json!(wallet);
                     sessions.push(row);
                 }

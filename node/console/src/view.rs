@@ -13,6 +13,7 @@ pub mod notes;
 pub mod payment;
 pub mod quorum;
 pub mod replacement;
+pub mod steps;
 pub mod sync;
 
 use maud::{Markup, html};

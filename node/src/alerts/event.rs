@@ -1,7 +1,7 @@
 //! An event, and its bodies: JSON, or a sentence without addresses and amounts.
 
 use keyless_rpc::json::Value;
-use keyless_rpc::wallet::backend::Wallets;
+use keyless_rpc::wallet::backend::{Wallets, WarningKind};
 use tss_wallet::text::escape_controls;
 
 /// What `-webhookevents` selects.
@@ -105,7 +105,7 @@ pub struct Event {
 
 impl Event {
     pub fn body(&self, format: Format, wallets: &dyn Wallets, console_url: Option<&str>) -> Vec<u8> {
-        // Other members choose the names of wallets and the reasons in warnings.
+        // Other members choose the names of wallets.
         let text = escape_controls(&wallets.describe_members(&self.sentence())).into_owned();
         let path = if matches!(self.kind.topic(), Topic::Request | Topic::Decision) { "/approvals" } else { "/" };
         let url = console_url.map(|base| format!("{base}{path}"));
@@ -127,7 +127,8 @@ impl Event {
         body.into_bytes()
     }
 
-    /// Names members by peer ID.
+    /// Names members by peer ID. It copies no message from the data, because a message can hold amounts, addresses, paths
+    /// and text that an operator wrote.
     fn sentence(&self) -> String {
         let field = |name| self.data.member(name).val_str();
         let (asker, answerer) = (field("coordinator"), self.data.member("answer").member("member").val_str());
@@ -142,11 +143,18 @@ impl Event {
             Kind::DepositSeen => format!("{deposit} is waiting for confirmation."),
             Kind::DepositConfirmed => format!("{deposit} is confirmed."),
             Kind::DepositDropped => format!("A deposit will not confirm: it is {}.", field("status")),
-            Kind::WarningRaised => format!("Warning: {}", field("message")),
+            Kind::WarningRaised => self.warning(),
             Kind::WarningCleared => format!("The warning {} has ended.", field("type")),
-            Kind::HealthChanged => format!("{}: {}.", field("title"), field("summary").trim_end_matches('.')),
+            Kind::HealthChanged => format!("{}. Members that are ready: {}.", field("title"), field("ready")),
         };
         format!("Wallet \"{}\": {sentence}", self.wallet)
+    }
+
+    fn warning(&self) -> String {
+        let kind = WarningKind::ALL.iter().find(|kind| kind.as_str() == self.data.member("type").val_str());
+        let members = Vec::from_iter(self.data.member("members").as_arr().into_iter().flatten().map(Value::val_str));
+        let members = if members.is_empty() { String::new() } else { format!(" It concerns {}.", members.join(", ")) };
+        format!("Warning: {}{members}", kind.map_or("", |kind| kind.sentence()))
     }
 
     /// What a request is for.
@@ -163,5 +171,38 @@ impl Event {
             ("import", _) => "an import of keys",
             _ => "a change of shares",
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use keyless_rpc::wallet::backend::{Health, HealthState, Warning};
+
+    use super::*;
+
+    const PRIVATE: &str = "12.345 BTC at bcrt1q";
+
+    fn sentence(kind: Kind, data: Value) -> String {
+        Event { id: String::new(), kind, time: 0, wallet: "w".to_owned(), data }.sentence()
+    }
+
+    #[test]
+    fn the_text_of_every_warning_is_its_fixed_sentence_and_its_members() {
+        for kind in WarningKind::ALL {
+            let mut warning = Warning::new(*kind, PRIVATE.to_owned());
+            (warning.members, warning.reason, warning.id) =
+                (vec!["bob".to_owned()], Some(PRIVATE.to_owned()), Some(PRIVATE.to_owned()));
+            let [raised, cleared] = [Kind::WarningRaised, Kind::WarningCleared]
+                .map(|event| sentence(event, warning.to_value(str::to_owned)));
+            assert_eq!(raised, format!("Wallet \"w\": Warning: {} It concerns bob.", kind.sentence()));
+            assert!(!(raised + &cleared).contains(|character: char| character.is_ascii_digit()), "{kind:?}");
+        }
+    }
+
+    #[test]
+    fn the_text_of_a_verdict_leaves_out_its_cause() {
+        let health = Health::new(HealthState::CannotSign, PRIVATE.to_owned());
+        let expected = "Wallet \"w\": Cannot sign. Members that are ready: 0.";
+        assert_eq!(sentence(Kind::HealthChanged, health.to_value()), expected);
     }
 }

@@ -265,14 +265,12 @@ impl Watcher {
     fn warnings(&mut self, wallet: &str, warnings: Vec<Warning>, kinds: &[WarningKind]) {
         let prefix = format!("warning {} ", sha256::Hash::hash(wallet.as_bytes()));
         let mut current = BTreeSet::new();
-        for Warning { kind, message, members, reported_by, reason, id, .. } in warnings {
+        for warning in warnings {
+            let Warning { kind, members, reported_by, id, .. } = &warning;
             let mut subject =
                 format!("{prefix}{} {} {}", kind.as_str(), members.join(","), reported_by.as_deref().unwrap_or("-"));
             subject.extend(id.iter().flat_map(|id| [" ", id.as_str()]));
-            let data =
-                Value::obj().with("type", kind.as_str()).with("message", self.wallets.describe_members(&message));
-            let data = data.with("members", members).with_opt("reported_by", reported_by).with_opt("reason", reason);
-            let data = data.with_opt("id", id);
+            let data = warning.to_value(|text| self.wallets.describe_members(text));
             let entry = Entry { state: Kind::WarningRaised.name().to_owned(), time: None, memo: data.clone() };
             current.insert(subject.clone());
             self.announce(subject, entry, Kind::WarningRaised, wallet, data);

@@ -69,24 +69,27 @@ pub(crate) fn warnings(ledger: &SharedLedger, keys: &Keys) -> Vec<Warning> {
         let wallet = ledger.lock();
         (Due::of(&wallet, terms), leased_end(&wallet))
     };
-    let remedy = if keys.successor_name().is_some() { "movecoins" } else { "renewcoins" };
+    let with_remedy = |warning: Warning| match keys.successor_name() {
+        Some(_) => {
+            warning.advise(" Run movecoins.").with_step(Some(("Move the coins to the successor", &["movecoins"])))
+        }
+        None => warning.advise(" Run renewcoins."),
+    };
     let mut warnings = Vec::new();
     if due.open > Amount::ZERO {
-        let message = format!(
-            "The fallback key can now spend {} BTC without the members or their policies. Run {remedy}. Locked coins count \
-             too, and so do coins whose spend is not confirmed yet.",
-            money(due.open)
-        );
-        warnings.push(Warning::new(WarningKind::FallbackOpen, message));
+        let message =
+            format!("The fallback key can now spend {} BTC without the members or their policies.", money(due.open));
+        let counted = " Locked coins count too, and so do coins whose spend is not confirmed yet.";
+        warnings.push(with_remedy(Warning::new(WarningKind::FallbackOpen, message)).explain(counted));
     }
     if let Some(blocks) = due.next_in {
         let time = utc_time(keys.quorum.core().chain().now().saturating_add(u64::from(blocks) * BLOCK_SECONDS));
         let message = format!(
-            "The fallback key can soon spend {} BTC, starting around {} (blocks left: {blocks}). Run {remedy}.",
+            "The fallback key can soon spend {} BTC, starting around {} (blocks left: {blocks}).",
             money(due.near),
             time.split(' ').next().unwrap_or_default()
         );
-        warnings.push(Warning::new(WarningKind::FallbackNear, message));
+        warnings.push(with_remedy(Warning::new(WarningKind::FallbackNear, message)));
     }
     warnings.extend(unexported(keys.share_state.db(), leased));
     warnings
@@ -129,6 +132,6 @@ fn unexported(db: &WalletDb, leased: u32) -> Option<Warning> {
         Some(last_index) if leased > last_index => "The wallet has more addresses than its last fallback export covers",
         Some(_) => return None,
     };
-    let message = format!("{problem}. Run exportfallback, and give the instructions to the key's holder.");
-    Some(Warning::new(WarningKind::FallbackUnexported, message))
+    let advice = " Run exportfallback, and give the instructions to the key's holder.";
+    Some(Warning::new(WarningKind::FallbackUnexported, format!("{problem}.")).advise(advice))
 }

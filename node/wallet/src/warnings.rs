@@ -29,8 +29,7 @@ pub(crate) fn of_wallet(ledger: &SharedLedger, keys: Option<&Keys>, automatic: &
         warning.reason = Some(failure.cause().to_owned());
         warning
     });
-    let balance =
-        chain_sync::warning::of(&ledger.lock()).map(|message| Warning::new(WarningKind::BalanceUncertain, message));
+    let balance = chain_sync::warning::raised(&ledger.lock());
     let Some(keys @ Keys { quorum, share_state }) = keys else { return own_disk.into_iter().chain(balance).collect() };
     let me = quorum.core().me();
     let mut warnings = freezes(keys);
@@ -44,9 +43,9 @@ pub(crate) fn of_wallet(ledger: &SharedLedger, keys: Option<&Keys>, automatic: &
     warnings.extend(absence::warnings(keys));
     warnings.extend(outdated_members(quorum.core().peers(), share_state).iter().map(outdated));
     warnings.extend(members_without_guarantees(quorum.core().peers(), share_state).iter().map(without_guarantees));
-    warnings.extend(automatic.problem().map(|message| Warning::new(WarningKind::BackupFailed, message)));
+    warnings.extend(automatic.problem());
     warnings.extend(backup(share_state));
-    warnings.extend(paper::warning(share_state).map(|message| Warning::new(WarningKind::PaperOutdated, message)));
+    warnings.extend(paper::warning(share_state));
     warnings.extend(sets::warnings(keys));
     warnings
 }
@@ -71,11 +70,11 @@ pub(crate) fn freezes(Keys { quorum, share_state }: &Keys) -> Vec<Warning> {
 fn frozen(share_state: &EpochState, author: &MemberId, freeze: &Freeze, me: MemberId) -> Warning {
     let (by, reason) = (peer_name(author), printable(&freeze.reason));
     let message = format!(
-        "An operator of {} has frozen the wallet (\"{reason}\"), so this member signs nothing. When the danger is over, \
-         each member's administrator runs unfreezewallet.",
+        "An operator of {} has frozen the wallet (\"{reason}\"), so this member signs nothing.",
         if *author == me { "this node" } else { &by }
     );
-    let mut warning = Warning::new(WarningKind::WalletFrozen, message);
+    let mut warning = Warning::new(WarningKind::WalletFrozen, message)
+        .advise(" When the danger is over, each member's administrator runs unfreezewallet.");
     (warning.members, warning.reported_by) = (vec![by.clone()], (*author != me).then_some(by));
     if share_state.index_of(author).is_none() {
         let relay = share_state.freezes().relay(author).filter(|relay| ![me, *author].contains(relay));
@@ -84,9 +83,11 @@ fn frozen(share_state: &EpochState, author: &MemberId, freeze: &Freeze, me: Memb
             || "getauditlog shows how its freeze arrived".to_owned(),
             |relay| format!("{relay} has relayed its freeze"),
         );
-        warning.message += &format!(
+        let advice = format!(
             " That member has left the quorum, and {origin}. To ignore its later freezes, run suspendcosigner for it."
         );
+        // One step cannot stand for both pieces of advice.
+        warning = warning.advise(&advice).with_step(None);
         warning.reported_by = relay.or(warning.reported_by);
     }
     (warning.reason, warning.id) = (Some(reason), Some(freeze.number.to_string()));
@@ -102,8 +103,9 @@ fn self_reported(kind: WarningKind, member: &MemberId, predicate: &str) -> Warni
 }
 
 fn other_frozen(member: &MemberId) -> Warning {
-    let predicate = "is still frozen, and signs nothing until its administrator runs unfreezewallet.";
-    self_reported(WarningKind::MemberFrozen, member, predicate)
+    self_reported(WarningKind::MemberFrozen, member, "is still frozen, and signs nothing")
+        .advise(" until its administrator runs unfreezewallet")
+        .explain(".")
 }
 
 fn loosenings(Keys { quorum, share_state }: &Keys) -> Vec<Warning> {
@@ -118,18 +120,19 @@ fn loosened(member: &MemberId, Loosening { version, effective, changes }: &Loose
         seconds @ ..7_200 => format!("will loosen its signing policy in {} min", seconds.div_ceil(60)),
         seconds => format!("will loosen its signing policy in {} h", seconds.saturating_add(60) / 3_600),
     };
-    let predicate =
-        format!("{when} (version {version}): {changes} If its operator did not intend that, run freezewallet.");
-    let mut warning = self_reported(WarningKind::PolicyLoosened, member, &predicate);
+    let mut warning =
+        self_reported(WarningKind::PolicyLoosened, member, &format!("{when} (version {version}): {changes}"))
+            .advise(" If its operator did not intend that, run freezewallet.");
     (warning.reason, warning.id) = (Some(changes), Some(format!("{version}-{effective}")));
     warning
 }
 
 fn unconfirmed_policy(me: MemberId, share_state: &EpochState) -> Option<Warning> {
     const UNCONFIRMED: &str = "This member has lost recent changes, so its signing policy may be outdated, and it asks its \
-                               operator about every request. Check the policy with getsigningpolicy. Then confirm or correct \
-                               it with setsigningpolicy.";
-    policy_concern(me, share_state).map(|_| Warning::new(WarningKind::PolicyUnconfirmed, UNCONFIRMED.to_owned()))
+                               operator about every request.";
+    const ADVICE: &str = " Check the policy with getsigningpolicy. Then confirm or correct it with setsigningpolicy.";
+    policy_concern(me, share_state)
+        .map(|_| Warning::new(WarningKind::PolicyUnconfirmed, UNCONFIRMED.to_owned()).advise(ADVICE))
 }
 
 /// Names the guarantees that wait for a member's upgrade.
@@ -151,12 +154,10 @@ fn without_guarantees(member: &MemberId) -> Warning {
 }
 
 fn backup(share_state: &EpochState) -> Option<Warning> {
-    const UNVERIFIED: &str = "The last backup of this member's share is not verified. Run verifysharebackup";
-    match last_backup::status(share_state).warning {
-        Some(message) => Some(Warning::new(WarningKind::BackupOutdated, message)),
-        None if last_backup::is_verified(share_state) => None,
-        None => Some(Warning::new(WarningKind::BackupUnverified, UNVERIFIED.to_owned())),
-    }
+    const UNVERIFIED: &str = "The last backup of this member's share is not verified.";
+    let unverified =
+        || Warning::new(WarningKind::BackupUnverified, UNVERIFIED.to_owned()).advise(" Run verifysharebackup");
+    last_backup::warning(share_state).or_else(|| (!last_backup::is_verified(share_state)).then(unverified))
 }
 
 /// Another member chooses the text.
@@ -183,17 +184,18 @@ fn suspended(suspension: Suspension, me: MemberId) -> Warning {
         suspended if suspended == suspension.by => "its own share",
         _ => &member,
     };
-    let message = if suspension.by == me {
-        format!("This node's operator has suspended {whom}{why}. End that with resumecosigner.")
+    let operator =
+        if suspension.by == me { "This node's operator".to_owned() } else { format!("The operator of {by}") };
+    let warning = Warning::new(WarningKind::MemberSuspended, format!("{operator} has suspended {whom}{why}."));
+    let mut warning = if suspension.by == me {
+        let warning = warning.advise(" End that with resumecosigner.");
+        warning.with_step(Some(("When the danger is over, end the suspension", &["resumecosigner", "<member>"])))
     } else if [me, suspension.by].contains(&suspension.member) {
-        format!("The operator of {by} has suspended {whom}{why}. Contact that operator.")
+        warning.explain(" Contact that operator.").with_step(None)
     } else {
-        format!(
-            "The operator of {by} has suspended {whom}{why}. That applies only to their node; to suspend it here too, \
-             run suspendcosigner."
-        )
+        let advice = "; to suspend it here too, run suspendcosigner";
+        warning.explain(" That applies only to their node").advise(advice).explain(".")
     };
-    let mut warning = Warning::new(WarningKind::MemberSuspended, message);
     (warning.members, warning.reported_by, warning.reason) =
         (vec![member], (suspension.by != me).then_some(by), reason);
     warning

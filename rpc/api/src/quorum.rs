@@ -195,13 +195,7 @@ pub enum Severity {
 
 #[result]
 pub struct Warning {
-    /// "departed_members" (former members can sign with their old shares), "disk_unwritable", "member_suspended",
-    /// "backup_failed" (-backupdir), "backup_outdated", "backup_unverified", "paper_outdated", "backups_incomplete" and
-    /// "papers_incomplete" (too few members have one of the same epoch), "wallet_frozen" (on this member),
-    /// "member_frozen" (on another), "balance_uncertain", "policy_loosened", "policy_unconfirmed" (after a rollback),
-    /// "member_outdated", "member_absent" (for 30 days), "member_without_share", "refresh_overdue", "rule_unmeetable",
-    /// "retired_has_coins", "retired_elsewhere", "fallback_open", "fallback_near" or "fallback_unexported". Later
-    /// releases may add types.
+    /// One of {warning_types}. Later releases may add types.
     #[serde(rename = "type")]
     pub kind: String,
     /// What is wrong and what to do, as in warnings.
@@ -215,6 +209,14 @@ pub struct Warning {
     pub reason: Option<String>,
     /// Tells one member's freezes, loosenings or rules apart.
     pub id: Option<String>,
+    /// "critical" if coins are at risk or signing has stopped, otherwise "warning".
+    pub severity: Severity,
+    /// The message without its advice on methods.
+    pub summary: Prose,
+    /// What to do, if one step answers the warning.
+    pub next_step: Option<String>,
+    /// The arguments of keyless-cli for that step. A word in angle brackets is for the operator to fill in.
+    pub command: IfAny<String>,
 }
 
 /// A row of `listsigningsessions`.

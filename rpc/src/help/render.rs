@@ -5,6 +5,7 @@ use keyless_api::shape::{Field, Shape, flatten};
 use crate::declaration::{Declaration, Param, Role};
 use crate::json::Value;
 use crate::table::{Arg, Format, Kind, Method};
+use crate::wallet::backend::WarningKind;
 
 /// Text is wrapped at this column.
 pub(super) const WIDTH: usize = 120;
@@ -133,6 +134,13 @@ pub(super) fn wrap(text: &str, width: usize) -> Vec<String> {
     lines
 }
 
+/// Fills in the placeholder `{warning_types}` of a field's description.
+fn with_lists(text: &str) -> String {
+    let Some((before, after)) = text.split_once("{warning_types}") else { return text.to_owned() };
+    let names = Vec::from_iter(WarningKind::ALL.iter().map(|kind| format!("\"{}\"", kind.as_str())));
+    format!("{before}{}{after}", names.join(", "))
+}
+
 /// Whether a value is sent to the method or returned by it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Side {
@@ -179,7 +187,7 @@ impl Table {
         } else if self.side == Side::Argument && !key.is_empty() {
             notes.push_str(", required");
         }
-        self.skeleton(indent, key, field.shape, format!("({notes}) {}", field.text), comma);
+        self.skeleton(indent, key, field.shape, format!("({notes}) {}", with_lists(field.text)), comma);
     }
 
     fn skeleton(&mut self, indent: usize, key: &str, shape: Shape, right: String, comma: &str) {

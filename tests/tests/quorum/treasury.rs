@@ -89,11 +89,11 @@ fn three_operators_pay_a_list_speed_it_up_cancel_a_payment_and_export_the_books(
     office.sign(1, "at an extra fee of");
     mine(&office.quorum, 0, 1, &payee(0));
 
-    // Everything but a frozen coin, to a link; then a cancellation from another member.
+    // Everything but a locked coin, to a link; then a cancellation from another member.
     office.click(0, "Coins", "3 coins");
     office.browser.until(&office.tabs[0], "document.querySelector('[name=coin]').checked = true");
-    office.click(0, "Freeze", "Froze 1 coin");
-    office.click(0, "Send", "50.00 BTC in frozen coins");
+    office.click(0, "Lock", "Locked 1 coin");
+    office.click(0, "Send", "50.00 BTC in locked coins");
     let link = format!("bitcoin:{}?label=Landlord", payee(60));
     office.submit(
         0,
@@ -180,7 +180,7 @@ fn three_operators_pay_a_list_speed_it_up_cancel_a_payment_and_export_the_books(
     assert!(records.iter().all(|record| exported.contains(record)), "{exported:?}");
 
     // A PSBT that was drafted from a chosen coin on one member is reviewed on another.
-    office.click(0, "Coins", "Frozen");
+    office.click(0, "Coins", "Locked");
     office.browser.until(&office.tabs[0], "document.querySelector('[name=coin]').checked = true");
     office.click(0, "Pay with these coins", "Spends exactly the 1 coin");
     let fields = [("address", &*payee(61)), ("amount", "70 000"), ("unit", "sat"), ("rate", "1")];

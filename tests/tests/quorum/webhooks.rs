@@ -191,7 +191,8 @@ fn events_arrive_signed_over_https_and_survive_an_outage_and_a_crash() {
     assert!(phone.iter().chain(&receiver.posts(ASKED, 200)).all(|post| is_signed(post, &secret)));
     let of_bump = "asks for your approval of a higher fee for an earlier payment.\nhttps://treasury.example/approvals";
     assert!(phone.iter().any(|post| post.body.ends_with(of_bump)), "{phone:#?}");
-    assert!(phone.iter().all(|post| !post.body.contains("bcrt1")));
+    assert!(phone.iter().any(|post| post.body.contains("An operator has suspended a member.")), "{phone:#?}");
+    assert!(phone.iter().all(|post| !post.body.contains("bcrt1") && !post.body.contains("laptop lost")));
     assert!(
         receiver.events("/payer", 200).iter().all(|event| event["type"].as_str().unwrap().starts_with("decision."))
     );

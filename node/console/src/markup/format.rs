@@ -1,13 +1,19 @@
 //! Amounts, numbers, times and hashes as people read them.
 
 use bitcoin::SignedAmount;
+use keyless_api::number::money::Money;
 use maud::{Markup, html};
 use time::{SignedDuration, UtcDateTime};
 
 const DAY_SECS: i64 = 86_400;
 
+fn whole(number: impl TryInto<i64>) -> i64 {
+    number.try_into().unwrap_or(i64::MAX)
+}
+
 /// `1,234,567`
-pub fn grouped(number: i64) -> String {
+pub fn grouped(number: impl TryInto<i64>) -> String {
+    let number = whole(number);
     let digits = number.unsigned_abs().to_string();
     let mut text = String::from(if number < 0 { "−" } else { "" });
     for (index, digit) in digits.chars().enumerate() {
@@ -20,7 +26,8 @@ pub fn grouped(number: i64) -> String {
 }
 
 /// `1 block`, `2 blocks`
-pub fn count(number: i64, noun: &str) -> String {
+pub fn count(number: impl TryInto<i64>, noun: &str) -> String {
+    let number = whole(number);
     format!("{} {noun}{}", grouped(number), if number == 1 { "" } else { "s" })
 }
 
@@ -33,7 +40,8 @@ pub fn btc_text(amount: SignedAmount) -> String {
 }
 
 /// The script rewrites it for a user who prefers sats. In a column, the style sheet adds the zeros that align the points.
-pub fn btc(amount: SignedAmount) -> Markup {
+pub fn btc(amount: impl Money) -> Markup {
+    let amount = SignedAmount::from_sat(whole(amount.sats().unwrap_or_default()));
     let text = btc_text(amount);
     let zeros = "0".repeat(text.split_once('.').map_or(0, |(_, decimals)| 8 - decimals.len()));
     html! { span.amount { span data-sat=(amount.to_sat()) data-zeros=(zeros) { (text) } " " span.unit { "BTC" } } }
@@ -54,14 +62,15 @@ pub fn bytes(size: i64) -> String {
 }
 
 /// A length of time in the largest unit that divides it.
-pub fn duration(seconds: i64) -> String {
+pub fn duration(seconds: impl TryInto<i64>) -> String {
+    let seconds = whole(seconds);
     let units = [(DAY_SECS, "day"), (3_600, "hour"), (60, "minute")];
     let (length, unit) = units.into_iter().find(|(length, _)| seconds % length == 0).unwrap_or((1, "second"));
     count(seconds / length, unit)
 }
 
 /// `4,320 blocks (about 30 days)`. The time is rounded down.
-pub fn blocks(number: i64) -> String {
+pub fn blocks(number: u32) -> String {
     let time = match number {
         ..12 => count(number * 10, "minute"),
         12..288 => count(number / 6, "hour"),
@@ -86,13 +95,13 @@ fn time_element(unix: i64, relative: bool) -> Markup {
 }
 
 /// A time in UTC, which the script rewrites in the browser's time zone.
-pub fn time(unix: i64) -> Markup {
-    time_element(unix, false)
+pub fn time(unix: impl TryInto<i64>) -> Markup {
+    time_element(whole(unix), false)
 }
 
 /// A time in UTC, which the script rewrites as "3 minutes ago".
-pub fn relative_time(unix: i64) -> Markup {
-    time_element(unix, true)
+pub fn relative_time(unix: impl TryInto<i64>) -> Markup {
+    time_element(whole(unix), true)
 }
 
 /// The ends of a hash or an address. Not for anything that the operator must verify.

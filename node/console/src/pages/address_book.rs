@@ -1,6 +1,7 @@
 //! The address book that all members share, and who wrote each name.
 
 use axum::response::Response;
+use keyless_api::books::{AddressBook, BookEntry};
 use maud::{Markup, html};
 use serde_json::json;
 
@@ -10,7 +11,6 @@ use crate::markup::{Tone, badge, card, empty, hidden, table};
 use crate::node::{CallError, CallResult};
 use crate::outcome::Outcome;
 use crate::page::Page;
-use crate::results::wallet::{AddressBook, BookEntry};
 use crate::view::member::authorship;
 use crate::view::{layout, pager_with};
 

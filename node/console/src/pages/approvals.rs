@@ -3,6 +3,7 @@
 mod history;
 
 use axum::response::Response;
+use keyless_api::approvals::{Answer, Answered, ObstacleType, Request};
 use maud::{Markup, html};
 use serde_json::json;
 
@@ -13,11 +14,10 @@ use crate::markup::{Tone, banner, empty, hidden};
 use crate::node::{CallError, CallResult};
 use crate::outcome::Outcome;
 use crate::page::{Page, url};
-use crate::results::payment::{Approved, Request};
 use crate::results::wallet::WalletInfo;
 use crate::view::member::{Name, chip, person, prose, with_members};
 use crate::view::payment::{Summary, answers};
-use crate::view::{layout, quorum, replacement};
+use crate::view::{layout, quorum, replacement, steps};
 
 pub async fn show(page: Page) -> Response {
     layout::page(&page, "Approvals", content(&page).await).await
@@ -58,6 +58,15 @@ fn is_for_signature(request: &Request) -> bool {
     request.txid.is_some() || request.address.is_some()
 }
 
+fn earlier_answers(request: &Request) -> impl Iterator<Item = &Answer> {
+    request.earlier_answers.iter().map(|earlier| &earlier.answer)
+}
+
+/// How many rejections of this payment the request shows.
+fn rejections(request: &Request) -> usize {
+    request.answers.iter().chain(earlier_answers(request)).filter(|answer| !answer.approved).count()
+}
+
 pub fn may_answer(page: &Page, request: &Request) -> bool {
     page.rpc.is_administrator() || (is_for_signature(request) && page.rpc.is_offered_form("/approvals/approve"))
 }
@@ -71,7 +80,7 @@ fn card(page: &Page, request: &Request) -> Markup {
         fee_remark: String::new(),
         note: request.comment.as_deref().unwrap_or_default(),
         replaces: request.replaces.as_ref(),
-        unusual: &request.unusual,
+        unusual: request.unusual.as_deref().unwrap_or_default(),
         listed: &[],
     };
     let people = html! {
@@ -101,20 +110,20 @@ fn card(page: &Page, request: &Request) -> Markup {
 
 fn warnings(page: &Page, request: &Request) -> Markup {
     html! {
-        @for input in &request.sighash {
+        @for input in request.sighash.iter().flatten() {
             (banner(Tone::Bad, html! {
                 "Input " (input.input) " uses the sighash type " (input.kind)
                 ". Whoever has that signature can change the transaction afterwards."
             }))
         }
-        @if let Some(obstacle) = request.obstacle.as_ref().filter(|obstacle| !obstacle.is_approval()) {
-            (banner(Tone::Warn, prose(page, &obstacle.message)))
+        @if let Some(obstacle) = request.obstacle.as_ref().filter(|obstacle| obstacle.kind != ObstacleType::Approval) {
+            (banner(Tone::Warn, steps::obstacle(page, obstacle)))
         }
         @if request.answers.iter().any(|answer| !answer.approved) {
             (banner(Tone::Bad, html! { strong { "Another operator has rejected this payment." } " Approving it overrules that." }))
         }
         @if !request.earlier_answers.is_empty() {
-            (banner(Tone::Warn, html! { strong { "This payment was rejected before." } (answers(page, &request.earlier_answers)) }))
+            (banner(Tone::Warn, html! { strong { "This payment was rejected before." } (answers(page, earlier_answers(request))) }))
         }
     }
 }
@@ -149,7 +158,7 @@ fn controls(page: &Page, request: &Request) -> Markup {
         // The notice above says that such a replacement can never confirm.
         @if request.replaces.as_ref().is_none_or(|replaces| !replaces.confirmed) {
             (page.post_to(&url("/approvals/approve", wallet, &[]), "", html! {
-                (id) (hidden("rejections", &request.rejections().to_string())) button.primary { "Approve" }
+                (id) (hidden("rejections", &rejections(request).to_string())) button.primary { "Approve" }
             }))
         }
         (page.post_to(&url("/approvals/reject", wallet, &[]), "inline", html! {
@@ -170,10 +179,10 @@ async fn approve_as_shown(page: &Page) -> CallResult<Outcome> {
                             approve again only if the payment is right.";
     let (id, shown) = (page.form.get("id"), page.form.get("rejections").parse().unwrap_or(usize::MAX));
     let requests = page.requests(false).await.unwrap_or_default();
-    if requests.iter().any(|request| request.id == id && request.rejections() > shown) {
+    if requests.iter().any(|request| request.id == id && rejections(request) > shown) {
         return Err(CallError::invalid(REJECTED));
     }
-    let result: Approved = page.rpc.call("approvesigning", json!([id])).await.map(Option::unwrap_or_default)?;
+    let result: Answered = page.rpc.call("approvesigning", json!([id])).await.map(Option::unwrap_or_default)?;
     if result.asked_again {
         Err(CallError::invalid(REJECTED))
     } else {

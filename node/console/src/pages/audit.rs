@@ -1,6 +1,7 @@
 //! This member's audit log.
 
 use axum::response::Response;
+use keyless_api::approvals::{AuditCheck, AuditEntry};
 use maud::{Markup, html};
 use serde_json::json;
 
@@ -10,9 +11,8 @@ use crate::markup::{Tone, badge, card_with, empty, table};
 use crate::node::{CallError, CallResult};
 use crate::outcome::Outcome;
 use crate::page::Page;
-use crate::results::policy::{AuditCheck, AuditEntry};
 use crate::results::wallet::WalletInfo;
-use crate::view::member::{Name, chip, with_members};
+use crate::view::member::{chip, prose};
 use crate::view::{layout, pager};
 
 const PAGE_SIZE: usize = 30;
@@ -45,7 +45,7 @@ async fn content(page: &Page) -> CallResult<Markup> {
                 td { @if let Some(member) = entry.peerid.as_deref() { (chip(page, member)) } }
                 td.nowrap { @if let Some(user) = entry.user.as_deref() { bdi { (user) } } }
                 td {
-                    @let detail = html! { p.detail { (with_members(page, &entry.detail, Name::chip)) } };
+                    @let detail = html! { p.detail { (prose(page, &entry.detail)) } };
                     @if entry.detail.len() > LONG_DETAIL { details { summary { "Show the long entry" } (detail) } }
                     @else { (detail) }
                     @if let Some(txid) = entry.txid.as_deref() { p.muted { "Transaction " (abbreviated(txid)) } }
@@ -72,7 +72,7 @@ async fn content(page: &Page) -> CallResult<Markup> {
 pub async fn verify(page: Page) -> Response {
     let verified = page.rpc.get::<AuditCheck>("verifyauditlog").await.and_then(|result| {
         if !result.valid {
-            return Err(CallError::invalid(format!("The audit log is damaged: {}", result.error)));
+            return Err(CallError::invalid(format!("The audit log is damaged: {}", result.error.unwrap_or_default())));
         }
         let (records, head) = (count(result.entries, "record"), &result.head);
         Ok(Outcome::done(format!("The hash chain of {records} is intact. Its head is {head}."), &[]))

@@ -1,6 +1,7 @@
-//! Coin control: the wallet's coins, freezing them, and choosing some for a payment.
+//! Coin control: the wallet's coins, locking them, and choosing some for a payment.
 
 use axum::response::Response;
+use keyless_api::books::Coins;
 use maud::{Markup, html};
 use serde_json::json;
 
@@ -11,7 +12,6 @@ use crate::markup::{Tone, badge, card_with, empty, table};
 use crate::node::{CallError, CallResult};
 use crate::outcome::Outcome;
 use crate::page::Page;
-use crate::results::wallet::Coins;
 use crate::view::{layout, pager_with};
 
 const PAGE_SIZE: usize = 100;
@@ -26,24 +26,24 @@ async fn content(page: &Page) -> CallResult<Markup> {
     let coins = |locked: bool| {
         page.rpc.call::<Coins>("listcoins", json!([{"count": PAGE_SIZE, "skip": skip, "locked": locked}]))
     };
-    let (free, frozen) = (coins(false).await?, coins(true).await?);
+    let (free, locked) = (coins(false).await?, coins(true).await?);
     let total = |coins: &Coins| html! { span.muted { (count(coins.count, "coin")) " · " (btc(coins.total)) } };
     Ok(html! {
-        p.lead { "The wallet never chooses a frozen coin for a payment. A coin stays frozen across restarts." }
-        (card_with("Not frozen", total(&free), html! {
+        p.lead { "The wallet never chooses a locked coin for a payment. A coin stays locked across restarts." }
+        (card_with("Not locked", total(&free), html! {
             @if free.count == 0 { (empty(Icon::Coins, "No coins", html! {})) } @else {
                 (list(page, "free", &free, html! {
                     button.primary name="action" value="spend" { "Pay with these coins" }
-                    button name="action" value="freeze" { "Freeze" }
+                    button name="action" value="lock" { "Lock" }
                 }))
             }
         }))
-        @if !frozen.coins.is_empty() {
-            (card_with("Frozen", total(&frozen), list(page, "frozen", &frozen, html! {
-                button name="action" value="unfreeze" { "Unfreeze" }
+        @if !locked.coins.is_empty() {
+            (card_with("Locked", total(&locked), list(page, "locked", &locked, html! {
+                button name="action" value="unlock" { "Unlock" }
             })))
         }
-        (pager_with(page, free.more || frozen.more, ["Previous", "Next"]))
+        (pager_with(page, free.more || locked.more, ["Previous", "Next"]))
     })
 }
 
@@ -56,7 +56,10 @@ fn list(page: &Page, form: &str, listed: &Coins, buttons: Markup) -> Markup {
                 tr id={ (form) "-" (outpoint) } {
                     td { label.choice { input type="checkbox" form=(form) name="coin" value=(outpoint); (abbreviated(&outpoint)) } }
                     td { a href=(page.url_with("/wallet/transaction", &[("txid", &coin.txid)])) {
-                        @match coin.note.as_deref().unwrap_or(&coin.label) { "" => (abbreviated(&coin.address)), label => bdi { (label) } }
+                        @match coin.note.as_deref().or(coin.label.as_deref()).unwrap_or_default() {
+                            "" => (abbreviated(coin.address.as_deref().unwrap_or_default())),
+                            label => bdi { (label) },
+                        }
                     } }
                     td {
                         @if coin.confirmations > 0 { (badge(Tone::Good, "Confirmed")) } @else {
@@ -88,12 +91,12 @@ pub async fn act(page: Page) -> Response {
         let coins = chosen_coins(&page)?;
         let (unlock, verb) = match action {
             _ if coins.is_empty() => return Err(CallError::invalid("Tick at least one coin.")),
-            "freeze" => (false, "Froze"),
-            "unfreeze" => (true, "Unfroze"),
+            "lock" => (false, "Locked"),
+            "unlock" => (true, "Unlocked"),
             _ => return Ok(page.retyped()),
         };
         let warnings = page.rpc.act("lockunspent", json!([unlock, coins, true])).await?;
-        Ok(Outcome::done(format!("{verb} {}.", count(coins.len() as i64, "coin")), &warnings))
+        Ok(Outcome::done(format!("{verb} {}.", count(coins.len(), "coin")), &warnings))
     };
     let outcome = done.await;
     page.finish(if action == "spend" && outcome.is_ok() { "/send" } else { "/coins" }, outcome)

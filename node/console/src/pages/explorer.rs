@@ -1,6 +1,7 @@
 //! Regtest: pages for blocks and transactions.
 
 use axum::response::Response;
+use bitcoin::SignedAmount;
 use maud::{Markup, html};
 use serde_json::json;
 
@@ -48,7 +49,7 @@ async fn blocks(page: &Page) -> CallResult<Markup> {
             button { "Search" }
         }
         @if !mempool.is_empty() {
-            (card_with("Mempool", badge(Tone::Warn, &count(mempool.len() as i64, "transaction")), html! {
+            (card_with("Mempool", badge(Tone::Warn, &count(mempool.len(), "transaction")), html! {
                 div.actions {
                     @for txid in mempool.iter().take(PAGE_SIZE) { (transaction_link(page, txid, "")) }
                 }
@@ -109,7 +110,7 @@ pub async fn show_block(page: Page) -> Response {
                             @if tx.vin.iter().any(|input| input.txid.is_none()) { "Block reward" }
                             @if let Some(fee) = tx.fee { (btc(fee)) }
                         }
-                        td.right { (btc(tx.vout.iter().map(|output| output.value).sum())) }
+                        td.right { (btc(tx.vout.iter().map(|output| output.value).sum::<SignedAmount>())) }
                     }
                 }
             })))

@@ -1,6 +1,7 @@
 //! Files for the accountant and for other wallets: a statement, labels in and out, and descriptors.
 
 use axum::response::Response;
+use keyless_api::books::{ImportedLabels, Statement};
 use maud::{Markup, html};
 use serde_json::{Value, json};
 
@@ -9,7 +10,7 @@ use crate::markup::{Tone, card, copyable, file_into};
 use crate::node::CallResult;
 use crate::outcome::Outcome;
 use crate::page::{Page, download};
-use crate::results::wallet::{Descriptor, Descriptors, ImportedLabels, Statement};
+use crate::results::wallet::{Descriptor, Descriptors};
 use crate::view::layout;
 
 const PATH: &str = "/export";
@@ -39,7 +40,7 @@ async fn content(page: &Page) -> CallResult<Markup> {
                 button.primary data-download { "Download CSV" }
             })))
             (card("Labels", html! {
-                p.muted { "In the BIP329 format of other wallets. An import replaces labels and notes on every member, and freezes or unfreezes coins." }
+                p.muted { "In the BIP329 format of other wallets. An import replaces labels and notes on every member, and locks or unlocks coins." }
                 (page.post("/export/labels", "stack", html! { button data-download { "Download labels" } }))
                 (page.post("/export/import", "stack", html! {
                     label {
@@ -120,11 +121,11 @@ pub async fn descriptors(page: Page) -> Response {
 pub async fn import(page: Page) -> Response {
     let imported =
         page.rpc.call::<ImportedLabels>("importlabels", json!([page.form.verbatim("labels")])).await.map(|result| {
-            let (labels, frozen) = (count(result.labels, "label"), count(result.locked, "coin"));
+            let (labels, locked) = (count(result.labels, "label"), count(result.locked, "coin"));
             let notes = count(result.notes, "note");
             let mut outcome = Outcome::done(
-                format!("Imported {labels} and {notes}, froze {frozen} and unfroze {}.", result.unlocked),
-                &result.warnings,
+                format!("Imported {labels} and {notes}, locked {locked} and unlocked {}.", result.unlocked),
+                &[],
             );
             outcome.notices.extend(result.skipped.iter().map(|skipped| {
                 (Tone::Warn, format!("Skipped {}: {}.", count(skipped.count, "record"), skipped.reason))

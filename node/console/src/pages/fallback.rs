@@ -1,6 +1,7 @@
 //! A wallet's fallback key: its terms, the export for its holder, and the renewal of coins.
 
 use axum::response::Response;
+use keyless_api::quorum::{Fallback, FallbackExport};
 use maud::{Markup, html};
 
 use super::send::sweep;
@@ -10,7 +11,6 @@ use crate::markup::{card, empty};
 use crate::node::CallResult;
 use crate::page::{Page, download};
 use crate::quorum::Quorum;
-use crate::results::quorum::{Fallback, FallbackExport};
 use crate::view::layout;
 use crate::view::quorum::warnings_for_page;
 

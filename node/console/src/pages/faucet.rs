@@ -69,7 +69,7 @@ pub async fn mine(page: Page) -> Response {
         let blocks = page.form.number("blocks").ok().filter(|blocks| (1..=MAX_BLOCKS).contains(blocks));
         let blocks = blocks.ok_or_else(|| CallError::invalid(format!("Enter from 1 to {MAX_BLOCKS} blocks.")))?;
         page.rpc.act("generatetodescriptor", json!([blocks, NOBODY])).await?;
-        Ok(Outcome::done(format!("Mined {}.", count(blocks.into(), "block")), &[]))
+        Ok(Outcome::done(format!("Mined {}.", count(blocks, "block")), &[]))
     };
     page.finish("/faucet", mined.await)
 }

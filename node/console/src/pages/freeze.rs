@@ -22,7 +22,7 @@ pub fn control(page: &Page, quorum: &Quorum) -> Markup {
         span.muted { "Each member's administrator lifts the freeze for that member." }
     };
     // A frozen member can freeze again those that have lifted the freeze.
-    let can_freeze = !quorum.is_frozen() || quorum.health().ready > 0;
+    let can_freeze = !quorum.is_frozen() || quorum.health.ready > 0;
     let can_unfreeze = quorum.is_frozen() && page.rpc.is_offered_form("/unfreeze");
     html! {
         @if can_unfreeze || (can_freeze && page.rpc.is_offered_form("/freeze")) {

@@ -3,6 +3,8 @@
 //! The step follows from the node's state. Until the wallet is retired, the URL's `to` names the successor.
 
 use axum::response::Response;
+use keyless_api::books::AddressBook;
+use keyless_api::policy::PolicyInfo;
 use maud::{Markup, html};
 use serde_json::json;
 
@@ -16,8 +18,7 @@ use crate::node::{CallError, CallResult};
 use crate::outcome::Outcome;
 use crate::page::{Page, url};
 use crate::quorum::Quorum;
-use crate::results::policy::PolicyInfo;
-use crate::results::wallet::{AddressBook, AddressInfo};
+use crate::results::wallet::AddressInfo;
 use crate::view::balance::Funds;
 use crate::view::member::{Name, prose};
 use crate::view::quorum::{sessions, warnings_for_page};
@@ -119,7 +120,7 @@ fn preparing(page: &Page, old: &Quorum, name: &str, new: &Quorum) -> Markup {
         button.primary { "Retire this wallet" }
     };
     html! {
-        (card_with("Step 2 of 4: prepare it", health::verdict(new.health()), preparation))
+        (card_with("Step 2 of 4: prepare it", health::verdict(&new.health), preparation))
         (card("Step 3 of 4: retire the old wallet", action(page, "/move/retire", name, retirement)))
     }
 }

@@ -1,6 +1,8 @@
 //! The wallet's members: their state, suspension, and changes of shares.
 
 use axum::response::Response;
+use keyless_api::quorum::{Member, MemberState};
+use keyless_api::shares::{Refreshed, Repaired, Reshared};
 use maud::{Markup, html};
 use serde_json::json;
 
@@ -11,7 +13,6 @@ use crate::node::CallResult;
 use crate::outcome::Outcome;
 use crate::page::Page;
 use crate::quorum::Quorum;
-use crate::results::quorum::{Member, MemberState, NewShares};
 use crate::view::layout;
 use crate::view::member::{Name, chip, prose};
 use crate::view::{graph, health, quorum, sync};
@@ -23,7 +24,8 @@ pub async fn show(page: Page) -> Response {
 async fn content(page: &Page) -> CallResult<Markup> {
     let Some(quorum) = Quorum::load(page).await? else { return Ok(layout::watch_only()) };
     let is_away = |member: &&Member| {
-        member.share && matches!(member.state, MemberState::Offline | MemberState::Locked | MemberState::Suspended)
+        member.share
+            && matches!(member.state, Some(MemberState::Offline | MemberState::Locked | MemberState::Suspended))
     };
     let away = quorum.members().iter().filter(|member| !member.is_self).filter(is_away);
     let away = Vec::from_iter(away.map(|member| Name::of(page, &member.peerid).short().to_owned())).join(", ");
@@ -33,10 +35,10 @@ async fn content(page: &Page) -> CallResult<Markup> {
     let (backup_tone, backup) = quorum.backup_state();
     let rows = html! { @for member in quorum.members() { (row(page, &quorum, member)) } };
     Ok(html! {
-        div #members { (card_with(&title, health::verdict(quorum.health()), html! {
+        div #members { (card_with(&title, health::verdict(&quorum.health), html! {
             p {
                 (health::margin(&quorum)) " Counting absent members, the wallet has "
-                (count(quorum.health().spare_shares, "share")) " to spare."
+                (count(quorum.health.spare_shares, "share")) " to spare."
             }
             (table(&["Member", "State", "Link", "Block", "Version", ">Action"], rows))
             p.muted {
@@ -45,7 +47,7 @@ async fn content(page: &Page) -> CallResult<Markup> {
                 ". It must be the same on every member."
             }
             @if let Some(terms) = &quorum.info.fallback { (fallback::terms(terms)) }
-            (health::reasons(page, quorum.health()))
+            (health::reasons(page, &quorum.health))
             (quorum::warning_banners(page, &quorum))
             @if backup_tone != Tone::Good {
                 (banner(backup_tone, html! { (backup) " " a href=(page.url("/share")) { "Open Share and backup" } }))
@@ -82,7 +84,7 @@ async fn content(page: &Page) -> CallResult<Markup> {
 }
 
 fn row(page: &Page, quorum: &Quorum, member: &Member) -> Markup {
-    let (id, state) = (&member.peerid, member.state);
+    let (id, state) = (&member.peerid, member.state.unwrap_or_default());
     let own = quorum.members().iter().find(|own| own.is_self && !member.is_self);
     let (tone, text) = health::member_state(state);
     html! {
@@ -103,7 +105,7 @@ fn row(page: &Page, quorum: &Quorum, member: &Member) -> Markup {
                 }
             }
             td data-label="Block" { @if let Some(height) = member.blocks { (grouped(height)) } }
-            td.muted data-label="Version" { @if let Some(peer) = quorum.cosigner(member) { (peer.software_version) } }
+            td.muted data-label="Version" { @if let Some(peer) = quorum.cosigner(member) { (peer.software_version.as_deref().unwrap_or_default()) } }
             td.right {
                 @if member.suspended {
                     (page.post("/members/resume", "", html! {
@@ -167,11 +169,8 @@ fn reshare_form(page: &Page, quorum: &Quorum, loss: &str) -> Markup {
     })
 }
 
-pub fn new_epoch(result: &NewShares) -> Outcome {
-    Outcome::done(
-        format!("The shares of epoch {} are in force. Make a new backup on every member.", result.epoch),
-        &result.warnings,
-    )
+pub fn new_epoch(epoch: u64, warnings: &[String]) -> Outcome {
+    Outcome::done(format!("The shares of epoch {epoch} are in force. Make a new backup on every member."), warnings)
 }
 
 pub async fn suspend(page: Page) -> Response {
@@ -185,20 +184,22 @@ pub async fn resume(page: Page) -> Response {
 }
 
 pub async fn refresh(page: Page) -> Response {
-    page.finish("/members", page.rpc.get("refreshshares").await.map(|result| new_epoch(&result)))
+    page.finish(
+        "/members",
+        page.rpc.get::<Refreshed>("refreshshares").await.map(|new| new_epoch(new.epoch, &new.outcome.warnings)),
+    )
 }
 
 pub async fn reshare(page: Page) -> Response {
     let reshared = async {
         let members: Vec<&str> = page.form.all("member").collect();
-        Ok(new_epoch(&page.rpc.call("resharequorum", json!([page.form.number("threshold")?, members])).await?))
+        let new: Reshared = page.rpc.call("resharequorum", json!([page.form.number("threshold")?, members])).await?;
+        Ok(new_epoch(new.epoch, &new.outcome.warnings))
     };
     page.finish("/members", reshared.await)
 }
 
 pub async fn repair(page: Page) -> Response {
-    page.finish(
-        "/members",
-        page.rpc.call("repairshare", json!([page.rpc.wallet])).await.map(|result| new_epoch(&result)),
-    )
+    let repaired = page.rpc.call::<Repaired>("repairshare", json!([page.rpc.wallet])).await;
+    page.finish("/members", repaired.map(|new| new_epoch(new.epoch, &new.outcome.warnings)))
 }

@@ -1,6 +1,8 @@
 //! The home page: the balance, what needs this user, recent activity, and the quorum's health.
 
 use axum::response::Response;
+use keyless_api::approvals::Request;
+use keyless_api::books::History;
 use maud::{Markup, html};
 use serde_json::json;
 
@@ -12,10 +14,10 @@ use crate::node::{CallError, CallResult};
 use crate::page::Page;
 use crate::quorum::Quorum;
 use crate::results::chain::ChainInfo;
-use crate::results::payment::{Request, sum};
-use crate::results::wallet::{History, Scanning};
+use crate::results::wallet::Scanning;
 use crate::view::balance::Funds;
 use crate::view::member::{chip, prose};
+use crate::view::payment::sum;
 use crate::view::{health, history, layout, quorum, sync};
 
 /// How many transactions, and how many requests, are shown.
@@ -75,7 +77,7 @@ fn alerts(page: &Page, quorum: &Quorum) -> Markup {
         (quorum::warning_banners(page, quorum))
         (steps::pointer(page, quorum))
         @if quorum.is_locked() { (quorum::locked_banner(page, &quorum.info.wallet)) }
-        @else if !quorum.is_frozen() { (health::obstacle(page, quorum.health())) }
+        @else if !quorum.is_frozen() { (health::obstacle(page, &quorum.health)) }
         @if let Some(Scanning::Running { progress: fraction }) = quorum.wallet.scanning {
             (banner(Tone::Plain, html! { (format!("Rescanning the chain, {:.0}%", fraction * 100.0)) (progress("Rescan", fraction)) }))
         }
@@ -89,7 +91,7 @@ fn requests(page: &Page, pending: &[Request]) -> Markup {
             div.todo {
                 div {
                     strong { (approvals::title(request)) @if !request.payments.is_empty() { " of " (btc(sum(&request.payments))) } }
-                    @if request.payments.len() > 1 { " to " (count(request.payments.len() as i64, "recipient")) }
+                    @if request.payments.len() > 1 { " to " (count(request.payments.len(), "recipient")) }
                     p.muted { "Asked by " (chip(page, &request.coordinator)) " " (relative_time(request.asked)) }
                 }
                 a.button.primary[is_asked] href={ (page.url("/approvals")) "#request-" (request.id) } { "Review" }
@@ -102,7 +104,7 @@ fn requests(page: &Page, pending: &[Request]) -> Markup {
 }
 
 fn quorum_card(page: &Page, quorum: &Quorum) -> Markup {
-    let (verdict, total) = (quorum.health(), quorum.members().len());
+    let (verdict, total) = (&quorum.health, quorum.members().len());
     let tone = if verdict.can_sign && verdict.ready < total { Tone::Warn } else { health::tone(verdict) };
     let checks = [
         ("Members", "/members", (tone, health::margin(quorum))),

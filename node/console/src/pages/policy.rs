@@ -6,18 +6,19 @@ pub mod limits;
 pub mod rule;
 
 use axum::response::Response;
+use keyless_api::policy::{Decision, Policy, Rule};
 use maud::{Markup, html};
 use serde_json::json;
 
 use self::change::{Current, propose, question, scheduled};
+use self::rule::{lists_nobody, matches_everything};
 use crate::markup::format::{btc, duration};
 use crate::markup::icon::Icon;
 use crate::markup::{Tone, badge, banner, card, card_with, empty, hidden, table};
 use crate::node::{CallError, CallResult};
 use crate::page::Page;
 use crate::quorum::Quorum;
-use crate::results::payment::Funded;
-use crate::results::policy::{Decision, Policy, Rule};
+use crate::results::wallet::Funded;
 use crate::view::member::{Name, chip, prose};
 use crate::view::{fee, layout};
 
@@ -37,7 +38,7 @@ async fn content(page: &Page) -> CallResult<Markup> {
         @if let Some(proposal) = page.outcome.shown() { (question(page, proposal)) }
         @for warning in quorum.info.warning_details.iter().filter(|warning| warning.kind == "policy_unconfirmed") {
             (banner(Tone::Warn, html! {
-                p { (prose(page, &warning.message)) }
+                p { (prose(page, &warning.summary)) }
                 (page.post("/policy", "actions", html! {
                     (editable.version_field()) (hidden("policy", &editable.policy.to_string()))
                     button.primary { "Confirm the rules in force" }
@@ -116,7 +117,7 @@ fn summary(page: &Page, quorum: &Quorum, policy: Option<&Policy>) -> Markup {
             html! { p { "This node signs nothing until you add a rule, or set a simple policy below." } },
         );
     };
-    let last_tried = policy.rules.iter().position(Rule::matches_everything);
+    let last_tried = policy.rules.iter().position(matches_everything);
     let permissions = [
         (policy.messages, "Signing messages"),
         (policy.resign, "Changing or cancelling a payment by the rules alone"),
@@ -153,7 +154,7 @@ fn summary(page: &Page, quorum: &Quorum, policy: Option<&Policy>) -> Markup {
             dt { "Highest fee" }
             dd { @match policy.max_fee { Some(fee) => (btc(fee)), None => "No cap" } }
             dt { "Highest fee rate" }
-            dd { @match policy.max_feerate { Some(rate) => { (rate) " sat/vB" }, None => "No cap" } }
+            dd { @match policy.max_feerate { Some(rate) => { (rate.value()) " sat/vB" }, None => "No cap" } }
             @for cap in &policy.limits { dt { "Total limit" } dd { (limits::describe(cap)) } }
             @if let Some(seconds) = policy.loosening_delay { dt { "Loosening delay" } dd { (duration(seconds)) } }
             dt { "Signature schemes" }
@@ -193,8 +194,8 @@ fn action(name: &str) -> Markup {
 fn conditions(page: &Page, rule: &Rule) -> Markup {
     html! {
         @match rule.max_amount {
-            _ if rule.lists_nobody() && rule.action == "refuse" => "No request",
-            _ if rule.lists_nobody() => "Transactions that pay only change",
+            _ if lists_nobody(rule) && rule.action == "refuse" => "No request",
+            _ if lists_nobody(rule) => "Transactions that pay only change",
             Some(most) => { "Payments of up to " (btc(most)) },
             None => "Payments of any amount",
         }

@@ -1,7 +1,8 @@
 //! New addresses, with a QR code of their BIP21 URI.
 
 use axum::response::Response;
-use bitcoin::Denomination;
+use bitcoin::{Amount, Denomination};
+use keyless_api::books::ReceiveRequest;
 use maud::{Markup, html};
 use serde_json::json;
 
@@ -12,7 +13,7 @@ use crate::node::{CallError, CallResult};
 use crate::page::Page;
 use crate::quorum::Quorum;
 use crate::results::from_btc;
-use crate::results::wallet::{AddressInfo, ReceiveRequest};
+use crate::results::wallet::AddressInfo;
 use crate::view::layout;
 use crate::view::quorum::{retired_banner, warnings_with_remedy};
 
@@ -103,7 +104,7 @@ async fn request(page: &Page, address: &str) -> CallResult<Markup> {
 async fn requested(page: &Page, address: &str) -> Option<String> {
     let requests = page.rpc.get::<Vec<ReceiveRequest>>("listreceiverequests").await.ok()?;
     let amount = requests.iter().find(|request| request.address == address)?.amount?;
-    amount.is_positive().then(|| amount.to_string_in(Denomination::Bitcoin))
+    (amount > Amount::ZERO).then(|| amount.to_string_in(Denomination::Bitcoin))
 }
 
 pub async fn create(page: Page) -> Response {

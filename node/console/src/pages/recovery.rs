@@ -6,13 +6,13 @@ pub mod steps;
 pub mod takeover;
 
 use axum::response::Response;
+use keyless_api::members::OwnInfo;
 use maud::{Markup, html};
 
 use crate::markup::{card, copyable};
 use crate::node::CallResult;
 use crate::page::Page;
 use crate::quorum::Quorum;
-use crate::results::quorum::OwnInfo;
 use crate::view::member::Name;
 use crate::view::quorum;
 use crate::view::{health, layout};
@@ -33,7 +33,7 @@ async fn content(page: &Page) -> CallResult<Markup> {
     Ok(html! {
         p.lead { "No recovery changes an address or moves a coin. Have the other operators on a call while you do one." }
         @if let Some(quorum) = &quorum {
-            div #alerts .stack { (quorum::warnings_with_remedy(page, quorum, "/move")) (health::obstacle(page, quorum.health())) }
+            div #alerts .stack { (quorum::warnings_with_remedy(page, quorum, "/move")) (health::obstacle(page, &quorum.health)) }
         }
         div #steps { (steps::card(page, quorum.as_ref()).await) }
         (quorum::sessions(page).await)

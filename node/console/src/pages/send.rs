@@ -8,6 +8,9 @@ mod subject;
 pub mod sweep;
 
 use axum::response::Response;
+use keyless_api::approvals::{ObstacleType, Request};
+use keyless_api::books::{Entry, History};
+use keyless_api::quorum::Session;
 use maud::{Markup, html};
 use serde_json::json;
 
@@ -17,11 +20,9 @@ use crate::markup::{Tone, badge, banner, card_with, copyable, hidden};
 use crate::node::{CallError, CallResult};
 use crate::outcome::Outcome;
 use crate::page::Page;
-use crate::results::payment::Request;
-use crate::results::quorum::Session;
-use crate::results::wallet::{CoreEntry, Entry, History};
+use crate::results::wallet::CoreEntry;
 use crate::view::member::{chip, prose};
-use crate::view::{history, layout};
+use crate::view::{history, layout, steps};
 
 pub async fn show_status(page: Page) -> Response {
     layout::page(&page, "Payment", status(&page).await).await
@@ -48,18 +49,22 @@ async fn status(page: &Page) -> CallResult<Markup> {
         ("done", _) => (4, Tone::Good, "Sent"),
         ("failed", _) => (0, Tone::Bad, "Failed"),
         (_, Some("signing")) => (2, Tone::Plain, "Signing"),
-        _ if obstacle.is_some_and(|obstacle| obstacle.kind == "coins") => (0, Tone::Warn, "Waiting for coins"),
-        _ if obstacle.is_some_and(|obstacle| !obstacle.is_approval()) => (1, Tone::Warn, "Waiting for members"),
+        _ if obstacle.is_some_and(|obstacle| obstacle.kind == ObstacleType::Coins) => {
+            (0, Tone::Warn, "Waiting for coins")
+        }
+        _ if obstacle.is_some_and(|obstacle| obstacle.kind != ObstacleType::Approval) => {
+            (1, Tone::Warn, "Waiting for members")
+        }
         (_, None) if obstacle.is_none() => (0, Tone::Plain, "Preparing"),
         (_, None | Some("waiting for approval")) => (1, Tone::Warn, "Waiting for approval"),
         (_, Some(_)) => (1, Tone::Plain, "Asking the members"),
     };
-    let steps = ["Select coins", "Members check it and approve", "Members sign", "Broadcast"];
+    let stages = ["Select coins", "Members check it and approve", "Members sign", "Broadcast"];
     let txid = payment.txid.as_deref().unwrap_or_default();
     // A session ends with the broadcast, so only the history knows of a later cancellation or replacement.
     let row = if payment.state == "done" && !txid.is_empty() { history_row(page, txid).await? } else { None };
     let subject = Subject::find(page, payment, row.as_ref()).await;
-    let superseded = row.filter(|row| !row.status.counts_toward_balance());
+    let superseded = row.filter(|row| !history::counts_toward_balance(row.status));
     let state = superseded.as_ref().map_or_else(|| badge(tone, state), history::status);
     let requests =
         page.rpc.call::<Vec<Request>>("listpendingapprovals", json!([false, true])).await.unwrap_or_default();
@@ -79,7 +84,7 @@ async fn status(page: &Page) -> CallResult<Markup> {
                 }
             } @else {
                 ol.steps {
-                    @for (index, name) in steps.into_iter().enumerate() {
+                    @for (index, name) in stages.into_iter().enumerate() {
                         li.done[index < current] aria-current=[(index == current).then_some("step")] {
                             strong { (name) }
                             @if index == current && !payment.waiting_for.is_empty() {
@@ -91,7 +96,7 @@ async fn status(page: &Page) -> CallResult<Markup> {
                         }
                     }
                 }
-                @if current == steps.len() {
+                @if current == stages.len() {
                     @if superseded.is_some() { p { "This payment has changed since its broadcast. View it before you pay again." } }
                     (copyable(txid))
                     div.actions {
@@ -100,9 +105,9 @@ async fn status(page: &Page) -> CallResult<Markup> {
                         }
                     }
                 } @else {
-                    @if let Some(obstacle) = obstacle.filter(|it| !it.is_approval() || payment.waiting_for.is_empty()) {
+                    @if let Some(obstacle) = obstacle.filter(|it| it.kind != ObstacleType::Approval || payment.waiting_for.is_empty()) {
                         (banner(Tone::Warn, html! {
-                            p { (prose(page, &obstacle.message)) }
+                            p { (steps::obstacle(page, obstacle)) }
                             p { "The payment then goes on by itself." }
                         }))
                     }

@@ -3,6 +3,8 @@
 pub mod create;
 
 use axum::response::Response;
+use keyless_api::members::{Added, Cosigner, OwnInfo};
+use keyless_api::policy::PolicyInfo;
 use maud::{Markup, html};
 use serde_json::json;
 
@@ -12,8 +14,6 @@ use crate::markup::{Tone, badge, banner, card, copyable, hidden, table};
 use crate::node::{CallError, CallResult};
 use crate::outcome::Outcome;
 use crate::page::Page;
-use crate::results::policy::PolicyInfo;
-use crate::results::quorum::{Cosigner, OwnInfo, Peer};
 use crate::view::member::Name;
 use crate::view::{layout, quorum};
 
@@ -173,10 +173,12 @@ pub async fn name(page: Page) -> Response {
 }
 
 pub async fn add(page: Page) -> Response {
-    let result =
-        page.rpc.call::<Peer>("addcosigner", json!([page.form.get("code"), page.form.find("replace").is_some()])).await;
-    let done = |result: Peer| {
-        Outcome::done(format!("Added {}. Compare this fingerprint with its operator.", result.peerid), &result.warnings)
+    let result = page
+        .rpc
+        .call::<Added>("addcosigner", json!([page.form.get("code"), page.form.find("replace").is_some()]))
+        .await;
+    let done = |Added { peerid, fingerprint, warnings, .. }| {
+        Outcome::done(format!("Added {peerid}. Compare its fingerprint, {fingerprint}, with its operator."), &warnings)
     };
     page.finish("/setup", result.map(done))
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use axum::response::Response;
+use keyless_api::quorum::QuorumInfo;
 use maud::{Markup, html};
 use serde_json::json;
 
@@ -13,7 +14,6 @@ use crate::node::{CallError, CallResult};
 use crate::outcome::Outcome;
 use crate::page::Page;
 use crate::quorum::Quorum;
-use crate::results::quorum::QuorumInfo;
 use crate::results::wallet::WalletInfo;
 use crate::upload::PrivateFile;
 use crate::view::layout;

@@ -1,8 +1,10 @@
 //! One transaction, its notes, and what can be done while it is unconfirmed: speeding it up and cancelling it.
 
 use axum::response::Response;
+use bitcoin::Transaction;
 use bitcoin::consensus::encode::deserialize_hex;
-use bitcoin::{SignedAmount, Transaction};
+use keyless_api::books::{Category, Entry, History, Status};
+use keyless_api::payments::SentOrDrafted;
 use maud::{Markup, html};
 use serde_json::json;
 
@@ -13,8 +15,7 @@ use crate::markup::{Tone, badge, banner, card, card_with, copyable, table};
 use crate::node::{CallError, CallResult, ErrorKind};
 use crate::outcome::Outcome;
 use crate::page::Page;
-use crate::results::payment::Funded;
-use crate::results::wallet::{Category, CoreEntry, Entry, History, Status};
+use crate::results::wallet::CoreEntry;
 use crate::view::notes::Notes;
 use crate::view::{fee, history, layout};
 
@@ -43,12 +44,12 @@ async fn content(page: &Page) -> CallResult<Markup> {
             dl {
                 dt { "ID" } dd { (copyable(&tx.txid)) }
                 dt { "Date" } dd { (time(row.time)) }
-                @if let Some(fee) = row.fee.map(SignedAmount::abs) {
+                @if let Some(fee) = row.fee {
                     dt { "Fee" }
                     dd {
                         (btc(fee))
-                        @if let Some(vsize) = row.vsize {
-                            span.muted { (format!(" · {:.1} sat/vB, included above", fee.to_sat() as f64 / vsize)) }
+                        @if row.vsize > 0 {
+                            span.muted { (format!(" · {:.1} sat/vB, included above", fee.to_sat() as f64 / row.vsize as f64)) }
                         }
                     }
                 }
@@ -65,8 +66,8 @@ async fn content(page: &Page) -> CallResult<Markup> {
             (card("Payments", table(&["Address", "Label", "Note", ">Amount"], html! {
                 @for detail in &row.details {
                     tr {
-                        td { (address(&detail.address)) }
-                        td { bdi { (detail.label) } }
+                        td { (address(detail.address.as_deref().unwrap_or_default())) }
+                        td { bdi { (detail.label.as_deref().unwrap_or_default()) } }
                         td { @if let Some(vout) = detail.vout { (notes.of_output(page, vout)) } }
                         td.right { (btc_change(detail.amount)) }
                     }
@@ -157,7 +158,7 @@ pub async fn draft(page: Page) -> Response {
         if method == "psbtbumpfee" && page.form.find("subtract").is_some() {
             options["original_change_index"] = json!(0);
         }
-        let psbt = page.rpc.call::<Funded>(method, json!([txid, options])).await?.psbt;
+        let psbt = page.rpc.call::<SentOrDrafted>(method, json!([txid, options])).await?.psbt.unwrap_or_default();
         let back = page.url_with(PATH, &[("txid", txid)]);
         Draft { psbt, back, replaces: replaces.map(str::to_owned), ..Draft::default() }.review(&page).await
     };

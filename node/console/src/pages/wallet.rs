@@ -1,6 +1,7 @@
 //! The balance, its chart, and the history with its search and filters.
 
 use axum::response::Response;
+use keyless_api::books::{Entry, History};
 use maud::{Markup, html};
 use serde_json::json;
 
@@ -9,7 +10,7 @@ use crate::markup::icon::Icon;
 use crate::markup::{Tone, banner, card_with, empty, hidden};
 use crate::node::{CallError, CallResult};
 use crate::page::Page;
-use crate::results::wallet::{CoreEntry, Entry, History};
+use crate::results::wallet::CoreEntry;
 use crate::view::balance::Funds;
 use crate::view::{chart, history, layout, pager};
 

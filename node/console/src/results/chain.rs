@@ -126,5 +126,5 @@ pub struct Script {
 #[derive(Clone, Default, Deserialize)]
 #[cfg_attr(test, serde(default))]
 pub struct Analysis {
-    pub estimated_vsize: Option<f64>,
+    pub estimated_vsize: Option<u64>,
 }

@@ -55,9 +55,9 @@ async fn a_move_or_a_renewal_is_reviewed_and_says_what_stays_behind() {
     let login = fixture.log_in("admin").await;
     for (form, method) in [("/move/coins", "movecoins"), ("/fallback/renew", "renewcoins")] {
         for psbt in [None, Some("AA")] {
-            fixture.answer(method, json!({"psbt": psbt, "pending": 2, "warnings": ["Run lockunspent"]}));
+            fixture.answer(method, json!({"psbt": psbt, "pending": 2, "warnings": ["A coin is locked."]}));
             let page = fixture.submit(&login, form, "rate=2&inputs=100").await.text;
-            assert!(page.contains("payment: 2 coins") && page.contains("Use the Coins page"), "{page}");
+            assert!(page.contains("payment: 2 coins") && page.contains("A coin is locked."), "{page}");
             assert_eq!(page.contains("Sign and send"), psbt.is_some());
         }
     }

@@ -7,6 +7,9 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::Fixture;
+use crate::CallError;
+use crate::markup::Tone;
+use crate::page::notices;
 
 impl Fixture {
     pub(super) fn answer(&self, method: &'static str, result: Value) {
@@ -131,8 +134,7 @@ async fn cancelled_and_received_wait_for_a_confirmation() {
 #[tokio::test]
 async fn the_verdict_and_its_reasons_are_the_nodes() {
     let fixture = Fixture::start(Network::Regtest).await;
-    let reasons =
-        json!([{"type": "rule_unmeetable", "message": "The board has left.", "next_step": "Run setsigningpolicy"}]);
+    let reasons = json!([{"type": "rule_unmeetable", "rule": "large", "message": "The board has left.", "next_step": "Run setsigningpolicy"}]);
     let health = json!({"title": "The node's title", "reasons": reasons});
     fixture.answer(
         "getquoruminfo",
@@ -140,9 +142,10 @@ async fn the_verdict_and_its_reasons_are_the_nodes() {
     );
     for path in ["/", "/members", "/recovery"] {
         let content = fixture.content("admin", path).await;
-        for text in ["The node's title", "The board has left.", "Use the Policy page"] {
+        for text in ["The node's title", "The board has left.", ">Change the "] {
             assert!(content.contains(text), "{path} lacks {text}: {content}");
         }
+        assert!(content.contains("href=\"/policy") && !content.contains("setsigningpolicy"), "{content}");
     }
 }
 
@@ -206,14 +209,46 @@ async fn the_progress_page_follows_a_payment_after_its_broadcast() {
 }
 
 #[tokio::test]
-async fn a_warning_about_the_balance_names_no_method() {
+async fn a_warning_links_the_page_of_its_step_or_else_names_the_command() {
     let fixture = Fixture::start(Network::Regtest).await;
-    for (warning, shown) in [
-        ("It was stopped. Run: rescanblockchain 7", "stopped. Use the command line to rescan the chain from block 7"),
-        ("To free the coins, run: abandontransaction 0a", "coins, use the command line to abandon transaction 0a"),
-    ] {
+    for (method, has_page) in [("renewcoins", true), ("recordpapershare", false)] {
+        let warning = json!({"type": "of_a_later_release", "severity": "critical", "summary": "It is due.",
+                             "message": format!("It is due. Run {method}."), "next_step": "Do it", "command": [method]});
+        fixture.answer("getquoruminfo", json!({"warning_details": [warning], "fallback": {}}));
+        let content = fixture.content("admin", "/").await;
+        assert!(content.contains("role=\"alert\"") && content.contains("It is due."), "{content}");
+        assert_eq!([content.contains("href=\"/fallback"), !content.contains(method)], [has_page; 2], "{content}");
+        assert_eq!(fixture.content("admin", "/fallback").await.contains("It is due."), has_page);
+    }
+}
+
+#[tokio::test]
+async fn a_health_reason_and_an_obstacle_name_the_page_and_not_the_method() {
+    let fixture = Fixture::start(Network::Regtest).await;
+    let advice = "Unlock it with walletpassphrase.";
+    let reason = json!({"next_step": advice, "command": ["-stdinwalletpassphrase", "walletpassphrase", "60"]});
+    fixture.answer("getquoruminfo", json!({"health": {"reasons": [reason]}}));
+    let obstacle = json!({"type": "locked", "members": ["carol"], "message": advice});
+    fixture.answer("listsigningsessions", json!([{"kind": "payment", "obstacle": obstacle}]));
+    let content = fixture.content("admin", "/members").await;
+    assert!(content.contains("Unlock the share</a>") && content.contains("The share is locked on carol"), "{content}");
+    assert!(!content.contains("walletpassphrase"), "{content}");
+}
+
+#[test]
+fn an_error_keeps_its_message_and_points_to_the_page_for_its_reason() {
+    let error = |reason| CallError { data: Some(Box::new(json!({"reason": reason}))), ..CallError::invalid("No.") };
+    assert_eq!(notices(error("failed")), [(Tone::Bad, "No.".to_owned())]);
+    let shown = notices(error("share_outdated"));
+    assert!(shown[0].1 == "No." && shown[1].1.contains("Members page"), "{shown:?}");
+}
+
+#[tokio::test]
+async fn a_warning_about_the_balance_keeps_the_argument_of_its_remedy() {
+    let fixture = Fixture::start(Network::Regtest).await;
+    for warning in ["It was stopped. Run: rescanblockchain 7", "To free the coins, run: abandontransaction 0a"] {
         fixture.answer("getwalletinfo", json!({"quorum": {}, "warnings": [warning]}));
         let content = fixture.content("admin", "/wallet").await;
-        assert!(content.contains(shown), "{content}");
+        assert!(content.contains(warning), "{content}");
     }
 }

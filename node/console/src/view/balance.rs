@@ -1,6 +1,7 @@
 //! What the wallet holds, what can be sent now, and what holds the rest.
 
 use bitcoin::SignedAmount;
+use keyless_api::books::Available;
 use maud::{Markup, html};
 use serde_json::json;
 
@@ -11,7 +12,8 @@ use crate::markup::{Tone, banner};
 use crate::node::CallResult;
 use crate::page::Page;
 use crate::quorum::Quorum;
-use crate::results::wallet::{Available, Balances, OwnBalances, WalletInfo};
+use crate::results::signed;
+use crate::results::wallet::{Balances, OwnBalances, WalletInfo};
 
 pub struct Funds {
     own: OwnBalances,
@@ -37,7 +39,7 @@ impl Funds {
     pub fn available(&self, quorum: &Quorum) -> Markup {
         html! {
             @match &self.parts {
-                Some(parts) if quorum.health().can_sign => { (btc(parts.available)) " available to send now" },
+                Some(parts) if quorum.health.can_sign => { (btc(parts.available)) " available to send now" },
                 Some(parts) => { (btc(parts.available)) " can be sent once this node can get it signed" },
                 None => { "Balance " (btc(self.own.trusted)) },
             }
@@ -48,9 +50,9 @@ impl Funds {
     pub fn held(&self, page: &Page) -> Markup {
         let parts = self.parts.clone().unwrap_or_default();
         let causes = [
-            (parts.reserved, "/approvals", "held by waiting payments, change included"),
-            (parts.locked, "/coins", "in frozen coins"),
-            (parts.nonmempool, "/wallet", "held by payments that are not in the mempool"),
+            (signed(parts.reserved), "/approvals", "held by waiting payments, change included"),
+            (signed(parts.locked), "/coins", "in locked coins"),
+            (signed(parts.nonmempool), "/wallet", "held by payments that are not in the mempool"),
             (self.own.untrusted_pending, "/wallet", "incoming, not yet confirmed"),
             (self.own.immature, "/wallet", "mined and maturing"),
         ];
@@ -72,7 +74,7 @@ impl Funds {
                     h2.caption { "Balance" }
                     p #balance .value.large { (btc(self.own.trusted)) }
                     @if let Some((parts, quorum)) = self.parts.as_ref().zip(quorum).filter(|_| self.own.trusted.is_positive()) {
-                        @if parts.available == self.own.trusted && quorum.health().can_sign { p.muted { "All of it is available to send" } }
+                        @if signed(parts.available) == self.own.trusted && quorum.health.can_sign { p.muted { "All of it is available to send" } }
                         @else { p { (self.available(quorum)) } }
                     }
                     (self.held(page))

@@ -2,6 +2,7 @@
 
 use std::f64::consts::TAU;
 
+use keyless_api::quorum::MemberState;
 use maud::{Markup, html};
 
 use super::health::member_state;
@@ -9,7 +10,6 @@ use super::member::Name;
 use super::quorum::{Link, link};
 use crate::page::Page;
 use crate::quorum::Quorum;
-use crate::results::quorum::MemberState;
 
 const WIDTH: f64 = 440.0;
 /// The space above and below the members' centres, for their names.
@@ -65,7 +65,7 @@ pub fn draw(page: &Page, quorum: &Quorum) -> Markup {
                 }
             }
             @for ((member, name), (x, y)) in members.iter().zip(&names).zip(&points) {
-                @let state = member.state;
+                @let state = member.state.unwrap_or_default();
                 @let (tone, text) = member_state(state);
                 @let name_y = if *y < height / 2.0 { -50 } else { 42 };
                 g class={ "node " (name.colour()) " " (tone.class()) @if state == MemberState::Offline { " offline" } }

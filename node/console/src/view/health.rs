@@ -1,13 +1,14 @@
 //! The node's health verdict, its reasons and the members' states, as `getquoruminfo` gives them.
 
+use keyless_api::quorum::{Health, HealthReason, HealthState, MemberState, Severity};
 use maud::{Markup, html};
 
 use super::member::prose;
+use super::steps;
 use crate::markup::format::{capitalized, count};
 use crate::markup::{Tone, badge, banner};
 use crate::page::Page;
 use crate::quorum::Quorum;
-use crate::results::quorum::{Health, HealthState, MemberState, Reason, Severity};
 
 pub fn tone(health: &Health) -> Tone {
     match health.state {
@@ -23,7 +24,7 @@ pub fn verdict(health: &Health) -> Markup {
 
 /// How many members are ready, and how many more may fail.
 pub fn margin(quorum: &Quorum) -> String {
-    let (health, total) = (quorum.health(), quorum.members().len());
+    let (health, total) = (&quorum.health, quorum.members().len());
     let more = match health.can_lose {
         _ if !health.can_sign => String::new(),
         0 => " Signing stops if one more fails.".to_owned(),
@@ -46,10 +47,18 @@ pub fn member_state(state: MemberState) -> (Tone, &'static str) {
     }
 }
 
-pub fn explanation(page: &Page, reason: &Reason) -> Markup {
+fn explanation(page: &Page, reason: &HealthReason) -> Markup {
+    // The step for a rule has no command, because the operator must write the new policy.
+    let place = if reason.rule.is_some() { Some(steps::POLICY) } else { steps::place(&reason.command) };
     html! {
         (prose(page, &reason.message))
-        @if let Some(step) = &reason.next_step { br; span.muted { (prose(page, step)) } }
+        @if let Some(step) = &reason.next_step {
+            br;
+            @match place {
+                Some((path, purpose)) => (steps::link(page, path, purpose)),
+                None => span.muted { (prose(page, step)) },
+            }
+        }
     }
 }
 

@@ -1,15 +1,22 @@
 //! Rows of `listhistory` in words. No word says more than a block has settled.
 
+use bitcoin::SignedAmount;
+use keyless_api::books::{Category, Detail, Entry, Status, Version};
 use maud::{Markup, html};
 
 use crate::markup::format::{abbreviated, btc_change, count, time};
 use crate::markup::icon::Icon;
 use crate::markup::{Tone, badge};
 use crate::page::Page;
-use crate::results::wallet::{Category, CoreEntry, Detail, Entry, Status, Version};
+use crate::results::signed;
+use crate::results::wallet::CoreEntry;
 
 /// A coinbase can be spent after this many further blocks.
 const MATURITY: i64 = 100;
+
+pub fn counts_toward_balance(status: Status) -> bool {
+    matches!(status, Status::Confirmed | Status::Unconfirmed)
+}
 
 pub fn category(row: &Entry) -> (Icon, &'static str) {
     match (row.category, row.status) {
@@ -27,7 +34,7 @@ pub fn category(row: &Entry) -> (Icon, &'static str) {
 
 /// The transaction that has confirmed in this one's place, or is about to.
 pub fn successor(row: &Entry) -> Option<&Version> {
-    row.versions.iter().find(|version| version.txid != row.txid && version.status.counts_toward_balance())
+    row.versions.iter().find(|version| version.txid != row.txid && counts_toward_balance(version.status))
 }
 
 /// Whether a miner can still confirm this transaction instead of its successor.
@@ -72,10 +79,10 @@ fn row(page: &Page, entry: &Entry) -> Markup {
                 " " span.subject { (subject(entry)) }
             }
             td.muted { (time(entry.time)) }
-            td { (status(entry)) @if is_bumped && entry.status.counts_toward_balance() { " " small { "Fee raised" } } }
+            td { (status(entry)) @if is_bumped && counts_toward_balance(entry.status) { " " small { "Fee raised" } } }
             td.right {
-                p.void[!entry.status.counts_toward_balance() && !is_contested(entry)] { (btc_change(entry.amount)) }
-                @if let Some(fee) = cancellation_fee.filter(|_| !is_contested(entry)) { p { small { "Fee " } (btc_change(-fee)) } }
+                p.void[!counts_toward_balance(entry.status) && !is_contested(entry)] { (btc_change(entry.amount)) }
+                @if let Some(fee) = cancellation_fee.filter(|_| !is_contested(entry)) { p { small { "Fee " } (btc_change(-signed(fee))) } }
             }
         }
     }
@@ -84,7 +91,10 @@ fn row(page: &Page, entry: &Entry) -> Markup {
 fn subject(entry: &Entry) -> Markup {
     html! {
         @if let Some(comment) = &entry.comment { bdi { (comment) } } @else if let [first, others @ ..] = entry.details.as_slice() {
-            @match first.note.as_deref().unwrap_or(&first.label) { "" => (abbreviated(&first.address)), text => bdi { (text) } }
+            @match first.note.as_deref().or(first.label.as_deref()).unwrap_or_default() {
+                "" => (abbreviated(first.address.as_deref().unwrap_or_default())),
+                text => bdi { (text) },
+            }
             @if !others.is_empty() { span.muted { " and " (others.len()) " more" } }
         }
     }
@@ -105,5 +115,6 @@ pub fn from_core_entry(entry: CoreEntry) -> Entry {
     };
     let CoreEntry { txid, time, confirmations, amount, fee, comment, address, label, details, .. } = entry;
     let details = details.unwrap_or_else(|| vec![Detail { address, label, amount, ..Detail::default() }]);
+    let fee = fee.map(SignedAmount::unsigned_abs);
     Entry { txid, time, category, status, confirmations, amount, fee, comment, details, ..Entry::default() }
 }

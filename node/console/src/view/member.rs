@@ -4,7 +4,6 @@ use maud::{Markup, html};
 
 use crate::markup::format::time;
 use crate::page::Page;
-use crate::wording;
 
 /// The number of member colours in the style sheet.
 const COLOURS: u32 = 8;
@@ -74,7 +73,7 @@ pub fn chip(page: &Page, peer_id: &str) -> Markup {
 }
 
 /// Who wrote a label or a note, and when. Empty if the wallet is not shared.
-pub fn authorship(page: &Page, author: Option<&str>, written: Option<i64>) -> Markup {
+pub fn authorship(page: &Page, author: Option<&str>, written: Option<u64>) -> Markup {
     html! {
         @if let Some((author, written)) = author.zip(written) {
             span.author { (chip(page, author)) " " small { (time(written)) } }
@@ -87,13 +86,12 @@ pub fn person(page: &Page, peer_id: &str, user: Option<&str>) -> Markup {
     html! { (chip(page, peer_id)) @if let Some(name) = user.filter(|name| *name != "__cookie__") { " user " bdi { (name) } } }
 }
 
-/// A message from the node in the console's words, with members in place of its peer IDs.
+/// A message, with members in place of its peer IDs.
 pub fn prose(page: &Page, text: &str) -> Markup {
-    let chip = if wording::is_about_fingerprints(text) { Name::full_chip } else { Name::chip };
-    with_members(page, &wording::for_console(text), chip)
+    with_members(page, text, Name::chip)
 }
 
-/// Text whose every word counts, with members in place of its peer IDs.
+/// The same with another kind of chip.
 pub fn with_members(page: &Page, text: &str, chip: fn(&Name) -> Markup) -> Markup {
     html! {
         @for piece in text.split_inclusive(|character: char| !character.is_ascii_alphanumeric()) {

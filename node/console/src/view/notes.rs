@@ -1,5 +1,6 @@
 //! The notes of a transaction and of its outputs, with their authors.
 
+use keyless_api::books::{Detail, Note};
 use maud::{Markup, html};
 use serde_json::json;
 
@@ -7,7 +8,6 @@ use super::member::authorship;
 use crate::markup::{card, hidden};
 use crate::node::CallResult;
 use crate::page::Page;
-use crate::results::wallet::{Detail, Note};
 
 /// The result of `getnotes`. It is empty for a user who may not call that.
 pub struct Notes(Vec<Note>);

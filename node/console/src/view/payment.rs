@@ -2,7 +2,9 @@
 
 use std::collections::HashMap;
 
-use bitcoin::SignedAmount;
+use bitcoin::Amount;
+use keyless_api::approvals::Answer;
+use keyless_api::payments::{Finding, Payment, Recipient, Replaces, Unusual};
 use maud::{Markup, html};
 
 use super::member::{Name, person};
@@ -10,16 +12,22 @@ use super::replacement::{self, payee};
 use crate::markup::format::{address, btc, count, relative_time};
 use crate::markup::{Tone, badge, banner};
 use crate::page::{Page, url};
-use crate::results::payment::{Answer, Finding, Payment, Recipient, Replaces, Unusual, sum};
 
 /// A longer note is folded, so that a payer cannot push anything off the screen with it.
 const NOTE_CHARACTERS: usize = 90;
+
+/// The record of a request lists no more recipients than this.
+pub const RECORDED_RECIPIENTS: usize = 100;
+
+pub fn sum(payments: &[Payment]) -> Amount {
+    payments.iter().map(|payment| payment.output.amount).sum()
+}
 
 pub struct Summary<'a> {
     pub page: &'a Page,
     pub wallet: Option<&'a str>,
     pub payments: &'a [Payment],
-    pub fee: Option<SignedAmount>,
+    pub fee: Option<Amount>,
     pub fee_remark: String,
     pub note: &'a str,
     pub replaces: Option<&'a Replaces>,
@@ -47,13 +55,13 @@ impl<'a> Summary<'a> {
                 @if self.payments.is_empty() { p { "Every output returns to this wallet." } } @else { p.value.large { (btc(paid)) } }
                 @if let [payment] = self.payments {
                     (self.recipient(payment, self.listed.first(), marks.values().next().copied().filter(|(_, known)| known.is_some())))
-                } @else if !self.payments.is_empty() { p.muted { "to " (count(self.payments.len() as i64, "recipient")) } }
+                } @else if !self.payments.is_empty() { p.muted { "to " (count(self.payments.len(), "recipient")) } }
             }
             div.findings {
                 (warnings)
                 @if let Some(replaces) = self.replaces { (replacement::notice(self.wallet, replaces)) }
                 @for finding in self.unusual.iter().filter(adds_news) { (self.finding(finding)) }
-                @if paid.is_positive() && self.fee.is_some_and(|fee| fee * 10 > paid) {
+                @if paid > Amount::ZERO && self.fee.is_some_and(|fee| fee * 10 > paid) {
                     (banner(Tone::Warn, html! { "The fee is more than a tenth of the amount." }))
                 }
             }
@@ -113,7 +121,7 @@ impl<'a> Summary<'a> {
                 }
                 @if let Some((tone, text)) = mark.map(|(kind, _)| describe(kind)) { " " (badge(tone, text)) }
             }
-            p { (payee(payment)) }
+            p { (payee(&payment.output)) }
             @if let Some((_, Some(known))) = mark { p.muted { small { "The known address is" } br; (address(known)) } }
             @if let Some(memo) = listed.and_then(|listed| listed.note.as_ref()) { p.muted { bdi { (memo) } } }
         }
@@ -124,7 +132,7 @@ impl<'a> Summary<'a> {
         let marks = self.marks();
         let listed: HashMap<&str, &Recipient> = self.listed.iter().map(|row| (row.address.as_str(), row)).collect();
         let mut rows = Vec::from_iter(self.payments.iter().map(|payment| {
-            let address = payment.address.as_deref().unwrap_or_default();
+            let address = payment.output.address.as_deref().unwrap_or_default();
             (payment, listed.get(address).copied(), marks.get(address).copied())
         }));
         rows.sort_by_key(|(.., mark)| mark.map_or(u8::MAX, |(kind, _)| kind as u8));
@@ -137,7 +145,7 @@ impl<'a> Summary<'a> {
                     tbody { @for (payment, listed, mark) in rows {
                         tr {
                             td { (self.recipient(payment, listed, mark.filter(|(kind, _)| !are_all_new || *kind != Unusual::FirstPayment))) }
-                            td.right { (btc(payment.amount)) }
+                            td.right { (btc(payment.output.amount)) }
                         }
                     } }
                 }
@@ -154,6 +162,7 @@ fn describe(kind: Unusual) -> (Tone, &'static str) {
         Unusual::AlsoWaiting => (Tone::Warn, "Also waiting"),
         Unusual::IncompleteHistory => (Tone::Warn, "Incomplete history"),
         Unusual::FirstPayment => (Tone::Plain, "First payment"),
+        Unusual::Other => (Tone::Warn, "Unusual"),
     }
 }
 
@@ -167,13 +176,13 @@ pub fn note(text: &str) -> Markup {
     }
 }
 
-pub fn answers(page: &Page, answers: &[Answer]) -> Markup {
+pub fn answers<'a>(page: &Page, answers: impl IntoIterator<Item = &'a Answer>) -> Markup {
     html! {
         @for answer in answers {
             p {
                 (person(page, &answer.member, answer.user.as_deref()))
                 @if answer.approved { " approved" } @else { " " strong { "rejected" } }
-                @if !answer.reason.is_empty() { ": " bdi { (answer.reason) } }
+                @if let Some(reason) = answer.reason.as_ref().filter(|reason| !reason.is_empty()) { ": " bdi { (reason) } }
             }
         }
     }

@@ -1,14 +1,15 @@
 //! A wallet's quorum as this node sees it: its warnings, its links, and the sessions in progress.
 
+use keyless_api::number::Decimal;
+use keyless_api::quorum::{Member, Session, Severity, Warning};
 use maud::{Markup, html};
 
 use super::member::{chip, prose};
+use super::steps;
 use crate::markup::format::{capitalized, relative_time, round_trip};
 use crate::markup::{Tone, badge, banner, card, hidden, table};
-use crate::quorum::Quorum;
-use crate::results::quorum::{Member, Session, Warning};
-
 use crate::page::{Page, url};
+use crate::quorum::Quorum;
 
 /// The connection between two members.
 #[derive(Debug, PartialEq)]
@@ -36,34 +37,27 @@ impl Link {
     }
 }
 
-/// The page that deals with a warning, and the text of the link to it.
-fn remedy(warning: &Warning) -> Option<(&'static str, &'static str)> {
-    match warning.kind.as_str() {
-        "departed_members" | "retired_elsewhere" | "retired_has_coins" => Some(("/move", "Move to a fresh key")),
-        "fallback_near" | "fallback_open" | "fallback_unexported" => Some(("/fallback", "Open Fallback key")),
-        "rule_unmeetable" | "policy_unconfirmed" => Some(("/policy", "Open the policy")),
-        _ => None,
-    }
+/// The path of the page for a warning's next step.
+fn remedy(warning: &Warning) -> Option<&'static str> {
+    steps::place(&warning.command).map(|(path, _)| path)
 }
 
 fn warning_banner(page: &Page, warning: &Warning) -> Markup {
-    let tone = match warning.kind.as_str() {
-        "backup_outdated" | "backup_unverified" | "balance_uncertain" => return html! {},
-        "departed_members" | "disk_unwritable" | "fallback_open" | "wallet_frozen" => Tone::Bad,
-        _ => Tone::Warn,
+    let content = match remedy(warning).zip(warning.next_step.as_deref()) {
+        Some((path, purpose)) => html! { (prose(page, &warning.summary)) p { (steps::link(page, path, purpose)) } },
+        None => prose(page, &warning.message),
     };
-    let content = html! {
-        (prose(page, &warning.message))
-        @if let Some((path, text)) = remedy(warning).filter(|(path, _)| *path != page.path) {
-            p { a href=(page.url(path)) { (text) } }
-        }
-    };
-    banner(tone, content)
+    banner(if warning.severity == Severity::Critical { Tone::Bad } else { Tone::Warn }, content)
 }
 
-/// The wallet's warnings. Those about the backup and the balance are left out: the pages show them in place.
+/// The wallet's warnings. The pages show the state of the backup and of the balance in place, so those are left out.
 pub fn warning_banners(page: &Page, quorum: &Quorum) -> Markup {
-    html! { @for warning in &quorum.info.warning_details { (warning_banner(page, warning)) } }
+    let is_shown_in_place = |warning: &Warning| {
+        matches!(warning.kind.as_str(), "backup_outdated" | "backup_unverified" | "balance_uncertain")
+    };
+    html! {
+        @for warning in &quorum.info.warning_details { @if !is_shown_in_place(warning) { (warning_banner(page, warning)) } }
+    }
 }
 
 /// The warnings that this page deals with.
@@ -73,7 +67,7 @@ pub fn warnings_for_page(page: &Page, quorum: &Quorum) -> Markup {
 
 /// The warnings that the page at `path` deals with.
 pub fn warnings_with_remedy(page: &Page, quorum: &Quorum, path: &str) -> Markup {
-    let belongs = |warning: &&Warning| remedy(warning).is_some_and(|(remedy, _)| remedy == path);
+    let belongs = |warning: &&Warning| remedy(warning) == Some(path);
     html! { @for warning in quorum.info.warning_details.iter().filter(belongs) { (warning_banner(page, warning)) } }
 }
 
@@ -106,14 +100,17 @@ pub fn link(quorum: &Quorum, a: &Member, b: &Member) -> Link {
             return Link::Down;
         };
         let (route, round_trip_ms) = peer.link.as_ref().map(|link| (link.route.clone(), link.round_trip_ms)).unzip();
-        return Link::Up { route: route.unwrap_or_default(), round_trip_ms: round_trip_ms.or(peer.latency_ms) };
+        return Link::Up {
+            route: route.unwrap_or_default(),
+            round_trip_ms: round_trip_ms.or(peer.latency_ms).map(Decimal::value),
+        };
     }
     let ends = || [(a, b), (b, a)].into_iter().filter_map(|(end, other)| Some((quorum.cosigner(end)?, &other.peerid)));
-    if ends().any(|(peer, other)| peer.missing_links.contains(other)) {
+    if ends().any(|(peer, other)| peer.missing_links.iter().flatten().any(|missing| missing == other)) {
         return Link::Down;
     }
     match ends().find_map(|(peer, other)| peer.peer_links.iter().flatten().find(|link| link.peerid == *other)) {
-        Some(link) => Link::Up { route: String::new(), round_trip_ms: Some(link.round_trip_ms) },
+        Some(link) => Link::Up { route: String::new(), round_trip_ms: Some(link.round_trip_ms.value()) },
         None if ends().any(|(peer, _)| peer.peer_links.is_some()) => Link::Down,
         None => Link::Unknown,
     }
@@ -156,7 +153,7 @@ fn session_row(page: &Page, session: &Session) -> Markup {
             td { strong { (kind) } }
             td {
                 (badge(Tone::Plain, &capitalized(&session.state)))
-                @if let Some(obstacle) = &session.obstacle { p.muted { (prose(page, &obstacle.message)) } }
+                @if let Some(obstacle) = &session.obstacle { p.muted { (steps::obstacle(page, obstacle)) } }
             }
             td data-label=[(!session.waiting_for.is_empty()).then_some("Waiting for")] {
                 @for member in &session.waiting_for { (chip(page, member)) " " }
@@ -193,6 +190,7 @@ mod tests {
                 {"peerid": "e", "online": false},
             ]))
             .unwrap(),
+            health: Default::default(),
             wallet: Default::default(),
             policy: None,
         };

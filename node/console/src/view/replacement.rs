@@ -1,11 +1,12 @@
 //! What a transaction replaces, as this node's own wallet sees it, for its payer and its approvers.
 
+use bitcoin::Amount;
+use keyless_api::payments::{Effect, Output, Replaces};
 use maud::{Markup, html};
 
 use crate::markup::format::{abbreviated, address, btc};
 use crate::markup::{Tone, banner};
 use crate::page::url;
-use crate::results::payment::{Effect, Payment, Replaces, sum};
 
 /// The title of a transaction with this `replaces` field.
 pub fn title(replaces: Option<&Replaces>) -> &'static str {
@@ -18,7 +19,7 @@ pub fn title(replaces: Option<&Replaces>) -> &'static str {
 }
 
 /// The address or the script of an output.
-pub fn payee(payment: &Payment) -> Markup {
+pub fn payee(payment: &Output) -> Markup {
     html! {
         @match payment.address.as_deref() {
             Some(text) => (address(text)),
@@ -55,7 +56,7 @@ pub fn notice(wallet: Option<&str>, replaces: &Replaces) -> Markup {
         }
         @if replaces.effect != Effect::FeeBump {
             details open[replaces.payments.len() == 1] {
-                summary { "That was to pay " (btc(sum(&replaces.payments))) }
+                summary { "That was to pay " (btc(replaces.payments.iter().map(|paid| paid.amount).sum::<Amount>())) }
                 @for payment in &replaces.payments { p { (btc(payment.amount)) " to " (payee(payment)) } }
             }
         }

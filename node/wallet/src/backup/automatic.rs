@@ -13,6 +13,7 @@ use keyless_cosigner::EpochState;
 use keyless_cosigner::env::Instant;
 use keyless_cosigner::error::state::StateError;
 use keyless_durable as durable;
+use keyless_rpc::wallet::backend::{Warning, WarningKind};
 use parking_lot::Mutex;
 
 use crate::backup::last_backup::{self, BackupStamp};
@@ -56,17 +57,18 @@ impl AutomaticBackup {
     }
 
     /// Why the directory gets no backup, if that is so.
-    pub(crate) fn problem(&self) -> Option<String> {
+    pub(crate) fn problem(&self) -> Option<Warning> {
         let (dir, keys) = (self.backup.options.backup_dir.as_ref()?.display(), self.backup.quorum.keys()?);
         if !keys.share_state.secret().is_encrypted() {
-            return Some(format!(
-                "-backupdir takes only encrypted backups, so {dir} gets none of this share. Run encryptwallet"
-            ));
+            let problem = format!("-backupdir takes only encrypted backups, so {dir} gets none of this share.");
+            let warning = Warning::new(WarningKind::BackupFailed, problem).advise(" Run encryptwallet");
+            return Some(warning.with_step(Some(("Set a passphrase", &["-stdin", "encryptwallet"]))));
         }
         let (_, cause) = self.progress.lock().failure.clone()?;
-        Some(format!(
+        let problem = format!(
             "The backup to {dir} (-backupdir) has failed: {cause}. Check that directory; the node keeps trying"
-        ))
+        );
+        Some(Warning::new(WarningKind::BackupFailed, problem))
     }
 
     /// The keys and their file, if it is yet to be written or can be verified now.

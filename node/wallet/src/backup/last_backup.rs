@@ -4,7 +4,7 @@ use keyless_cosigner::EpochState;
 use keyless_cosigner::error::state::StateError;
 use keyless_cosigner::schema::keys::LAST_BACKUP;
 use keyless_cosigner::share::enforcer::policy_change::last_tightening;
-use keyless_rpc::wallet::backend::BackupStatus;
+use keyless_rpc::wallet::backend::{BackupStatus, Warning, WarningKind};
 use tss_wallet::seal::Protection;
 use tss_wallet::store::{Batch, StoreError, Sync};
 use tss_wallet::{Epoch, Family, ShareStore, WalletDb};
@@ -87,8 +87,16 @@ impl BackupStamp {
     }
 }
 
-/// Compares the last backup with the share in use.
+/// The epoch of the last backup, and whether it is outdated.
 pub(crate) fn status(share_state: &EpochState) -> BackupStatus {
+    BackupStatus {
+        last_epoch: BackupStamp::last(share_state).ok().flatten().map(|last| u64::from(last.epoch.0)),
+        warning: warning(share_state).map(|warning| warning.message),
+    }
+}
+
+/// Compares the last backup with the share in use.
+pub(crate) fn warning(share_state: &EpochState) -> Option<Warning> {
     const OUTDATED: &str = "The last backup of this member's share is outdated";
     let (last, now) = (BackupStamp::last(share_state), BackupStamp::of(share_state));
     let problem = match (&last, &now) {
@@ -104,10 +112,7 @@ pub(crate) fn status(share_state: &EpochState) -> BackupStatus {
             (last.salt != now.salt).then(|| format!("{OUTDATED}: the passphrase was set or changed since"))
         }
     };
-    BackupStatus {
-        last_epoch: last.ok().flatten().map(|last| u64::from(last.epoch.0)),
-        warning: problem.map(|problem| format!("{problem}. Run backupwallet")),
-    }
+    problem.map(|problem| Warning::new(WarningKind::BackupOutdated, problem + ".").advise(" Run backupwallet"))
 }
 
 /// Whether a backup of the share in use, under its current passphrase, was verified on this node.

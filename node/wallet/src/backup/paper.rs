@@ -5,7 +5,7 @@ use keyless_cosigner::error::state::StateError;
 use keyless_cosigner::protocol::warnings::publish_copies;
 use keyless_cosigner::schema::keys::PAPER_EPOCH;
 use keyless_cosigner::share::rosters;
-use keyless_rpc::wallet::backend::PaperStatus;
+use keyless_rpc::wallet::backend::{PaperStatus, Warning, WarningKind};
 use tss_wallet::store::{Batch, Sync};
 use tss_wallet::{Epoch, Family};
 
@@ -45,14 +45,16 @@ pub(crate) fn status(share_state: &EpochState) -> Result<Option<PaperStatus>, St
     Ok(Some(PaperStatus { epoch: u64::from(epoch.0), is_outdated }))
 }
 
-pub(crate) fn warning(share_state: &EpochState) -> Option<String> {
+pub(crate) fn warning(share_state: &EpochState) -> Option<Warning> {
+    let outdated = |problem| Warning::new(WarningKind::PaperOutdated, problem);
     match status(share_state) {
         Ok(paper) => paper.filter(|paper| paper.is_outdated).map(|PaperStatus { epoch, .. }| {
-            format!(
+            outdated(format!(
                 "The members or the threshold have changed since this member's paper share of epoch {epoch}, and the old \
-                 papers still spend. Make a new set with keyless-recover --paper, run recordpapershare, and destroy the old set"
-            )
+                 papers still spend."
+            ))
+            .advise(" Make a new set with keyless-recover --paper, run recordpapershare, and destroy the old set")
         }),
-        Err(error) => Some(format!("The state of the paper share is unknown: {error}. Run recordpapershare")),
+        Err(error) => Some(outdated(format!("The state of the paper share is unknown: {error}.")).advise(" Run recordpapershare")),
     }
 }

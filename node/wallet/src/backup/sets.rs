@@ -65,17 +65,17 @@ pub(crate) fn warnings(Keys { quorum, share_state }: &Keys) -> Vec<Warning> {
     let backups = holdings.shortfall(|copies| copies.backup).map(|held| {
         let message = format!(
             "Too few of the members' last backups are known to be of one epoch, so they may not restore the wallet: \
-             {held}. At least {threshold} members need a backup of epoch {epoch}: run backupwallet on each that has none"
+             {held}. At least {threshold} members need a backup of epoch {epoch}"
         );
-        Warning::new(WarningKind::BackupsIncomplete, message)
+        Warning::new(WarningKind::BackupsIncomplete, message).advise(": run backupwallet on each that has none")
     });
     let papers = holdings.shortfall(|copies| copies.paper).map(|held| {
-        let message = format!(
-            "Too few recorded paper shares are of one epoch to recover the keys: {held}. On at least {threshold} \
-             members, make a paper from a backup of the same epoch (now {epoch}) with keyless-recover --paper, and run \
-             recordpapershare"
+        let message = format!("Too few recorded paper shares are of one epoch to recover the keys: {held}.");
+        let advice = format!(
+            " On at least {threshold} members, make a paper from a backup of the same epoch (now {epoch}) with \
+             keyless-recover --paper, and run recordpapershare"
         );
-        Warning::new(WarningKind::PapersIncomplete, message)
+        Warning::new(WarningKind::PapersIncomplete, message).advise(&advice)
     });
     backups.into_iter().chain(papers).collect()
 }

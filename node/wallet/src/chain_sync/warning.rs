@@ -1,5 +1,6 @@
 //! What a wallet says while its gaps may make its balance wrong.
 
+use keyless_rpc::wallet::backend::{Warning, WarningKind};
 use tss_wallet::wallet::Wallet;
 use tss_wallet::wallet::gaps::{Check, Doubt};
 
@@ -8,13 +9,19 @@ const REINDEX: &str =
 
 /// The cause and the remedy. `None` if the balance is right.
 pub(crate) fn of(wallet: &Wallet) -> Option<String> {
+    raised(wallet).map(|warning| warning.message)
+}
+
+/// The same as a warning of the wallet.
+pub(crate) fn raised(wallet: &Wallet) -> Option<Warning> {
     let missing = wallet.gaps().missing();
     let causes: Vec<String> = if wallet.gaps().awaits_download() && !missing.is_empty() {
         vec![format!("Blocks {missing} are below the assumeutxo snapshot. Wait for the background sync.")]
     } else {
         unfinished(wallet).into_iter().chain(lasting(wallet)).collect()
     };
-    (!causes.is_empty()).then(|| format!("The balance may be wrong. {}", causes.join(" ")))
+    let warning = Warning::new(WarningKind::BalanceUncertain, "The balance may be wrong.".to_owned());
+    (!causes.is_empty()).then(|| warning.advise(&format!(" {}", causes.join(" "))))
 }
 
 fn unfinished(wallet: &Wallet) -> Option<String> {

@@ -59,18 +59,16 @@ pub(crate) fn warnings(Keys { quorum, share_state }: &Keys) -> Vec<Warning> {
         if !has_share(share_state, &member) {
             let (shares, needed) = (share_state.public().holders().count(), share_state.threshold());
             let predicate = format!(
-                "was left out of a change of shares and has none: {shares} shares exist, and {needed} must sign. Its \
-                 operator gets a new one with repairshare. If it is lost, replace it with replacemember."
+                "was left out of a change of shares and has none: {shares} shares exist, and {needed} must sign."
             );
-            warnings.push(about(WarningKind::MemberWithoutShare, &member, predicate));
+            let advice = " Its operator gets a new one with repairshare. If it is lost, replace it with replacemember.";
+            warnings.push(about(WarningKind::MemberWithoutShare, &member, predicate).advise(advice));
         }
         let days = recorded.get(&member).map_or(0, |seen| core.chain().now().saturating_sub(seen.time) / DAY_SECONDS);
         if days >= LONG_ABSENCE_DAYS && !core.is_member_online(&member) {
-            let predicate = format!(
-                "has not been seen for {days} days. Start it, to check that it still works. If it is lost, replace it with \
-                 replacemember."
-            );
-            warnings.push(about(WarningKind::MemberAbsent, &member, predicate));
+            let predicate = format!("has not been seen for {days} days. Start it, to check that it still works.");
+            let advice = " If it is lost, replace it with replacemember.";
+            warnings.push(about(WarningKind::MemberAbsent, &member, predicate).advise(advice));
         }
     }
     if is_refresh_overdue(core.transport(), share_state) {

@@ -31,7 +31,7 @@ pub(super) fn reasons(Keys { quorum, share_state }: &Keys, members: &Members) ->
 pub(crate) fn warnings(share_state: &EpochState) -> Vec<Warning> {
     let of_rule = |(rule, approvers): (Rule, Vec<MemberId>)| {
         let found = unmeetable(share_state, &rule, &approvers)?;
-        let mut warning = Warning::new(WarningKind::RuleUnmeetable, format!("{} {CHANGE_IT}", found.message));
+        let mut warning = Warning::new(WarningKind::RuleUnmeetable, found.message).advise(&format!(" {CHANGE_IT}"));
         (warning.members, warning.reason, warning.id) = (found.members, found.rule.clone(), found.rule);
         Some(warning)
     };

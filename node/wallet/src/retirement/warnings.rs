@@ -25,11 +25,15 @@ fn departed(keys: &Keys) -> Option<Warning> {
         found.inspect_err(|error| tracing::warn!(%error, "it is not known who could still sign")).ok()??;
     let reported_by = (author != me).then(|| peer_name(&author));
     let source = reported_by.as_ref().map(|author| format!(" Reported by {author}.")).unwrap_or_default();
-    let advice = match keys.successor_name() {
-        Some(name) => format!("This wallet is retired for \"{name}\". Tell its payers to stop using its addresses."),
-        None => "Create a wallet with the present members, and make it the successor with retirewallet.".to_owned(),
+    let warning = Warning::new(WarningKind::DepartedMembers, format!("{departed}.{source}"));
+    let mut warning = match keys.successor_name() {
+        Some(name) => warning
+            .explain(&format!(" This wallet is retired for \"{name}\". Tell its payers to stop using its addresses."))
+            .with_step(None),
+        None => {
+            warning.advise(" Create a wallet with the present members, and make it the successor with retirewallet.")
+        }
     };
-    let mut warning = Warning::new(WarningKind::DepartedMembers, format!("{departed}.{source} {advice}"));
     (warning.members, warning.reported_by) = (departed.members.iter().map(peer_name).collect(), reported_by);
     Some(warning)
 }
@@ -45,13 +49,14 @@ fn has_coins(ledger: &SharedLedger, keys: &Keys) -> Option<Warning> {
             is_all_sent &= wallet.ledger().is_spent(coin);
         }
     }
-    let advice = if is_all_sent {
-        "The transactions that spend it are not confirmed yet. Speed them up with bumpfee.".to_owned()
+    let message = format!("This retired wallet still holds {} BTC.", total.display_in(Denomination::Bitcoin));
+    let warning = (total > Amount::ZERO).then(|| Warning::new(WarningKind::RetiredHasCoins, message))?;
+    Some(if is_all_sent {
+        let warning = warning.explain(" The transactions that spend it are not confirmed yet. Speed them up");
+        warning.advise(" with bumpfee").explain(".")
     } else {
-        format!("Move it to \"{name}\" with movecoins.")
-    };
-    let message = format!("This retired wallet still holds {} BTC. {advice}", total.display_in(Denomination::Bitcoin));
-    (total > Amount::ZERO).then(|| Warning::new(WarningKind::RetiredHasCoins, message))
+        warning.advise(&format!(" Move it to \"{name}\" with movecoins."))
+    })
 }
 
 /// The other members that have retired the wallet, unless this one has for the same successor.
@@ -65,9 +70,13 @@ fn elsewhere(Keys { quorum, share_state }: &Keys) -> Vec<Warning> {
             None => "a wallet of which this node holds no share".to_owned(),
         };
         let member = peer_name(&member);
-        let message = format!("The operator of {member} has retired this wallet for {name}, so its policy will not limit payments to \
-             that wallet. If you agree with the move, run retirewallet. If that operator did not intend it, run freezewallet.");
-        let mut warning = Warning::new(WarningKind::RetiredElsewhere, message);
+        let message = format!(
+            "The operator of {member} has retired this wallet for {name}, so its policy will not limit payments to that \
+             wallet."
+        );
+        let mut warning = Warning::new(WarningKind::RetiredElsewhere, message).advise(
+            " If you agree with the move, run retirewallet. If that operator did not intend it, run freezewallet.",
+        );
         (warning.members, warning.reported_by) = (vec![member.clone()], Some(member));
         warning.id = Some(successor.to_string());
         Some(warning)

@@ -1,119 +1,155 @@
 //! What a wallet's operators must know about.
+//!
+//! To add a warning, add a row at the end of the table, and raise it in `node/wallet`. The help, the metrics, the
+//! webhooks, `keyless-cli` and the console follow.
 
-/// The types of warnings.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum WarningKind {
-    /// Former members can sign with their old shares.
-    DepartedMembers,
-    /// A member cannot write the wallet's database.
-    DiskUnwritable,
-    MemberSuspended,
-    /// `-backupdir` gets no backup.
-    BackupFailed,
-    /// This member has no backup of its current share.
-    BackupOutdated,
-    BackupUnverified,
-    /// The members have changed since this member's paper share was made.
-    PaperOutdated,
-    /// The wallet is frozen on this member.
-    WalletFrozen,
-    /// The wallet is frozen on another member, and not on this one.
-    MemberFrozen,
-    /// Another member has loosened its policy, or has scheduled that.
-    PolicyLoosened,
-    /// Another member runs a release that lacks some guarantees.
-    MemberOutdated,
-    /// The members' last backups are not known to make a threshold of one epoch.
-    BackupsIncomplete,
-    /// The members' recorded paper shares do not make a threshold of one epoch.
-    PapersIncomplete,
-    /// This node has not scanned everything that may concern the wallet.
-    BalanceUncertain,
-    /// A member has not been connected for a long time.
-    MemberAbsent,
-    /// A member was left out of a change of shares, and is not repaired yet.
-    MemberWithoutShare,
-    /// The shares are older than `-refreshinterval` allows.
-    RefreshOverdue,
-    /// A rule of this member's policy depends on a former member.
-    RuleUnmeetable,
-    /// The wallet is retired on this member, and has coins.
-    RetiredHasCoins,
-    /// Another member's operator has retired the wallet.
-    RetiredElsewhere,
-    /// The fallback keys can spend a coin.
-    FallbackOpen,
-    /// The fallback keys can soon spend a coin.
-    FallbackNear,
-    /// This member has made no export for the fallback keys' holders that covers all addresses.
-    FallbackUnexported,
-    /// This member's policy may be outdated, so it asks its operator about every request.
-    PolicyUnconfirmed,
+use keyless_api::quorum::{self as shown, Severity};
+
+use crate::json::Value;
+
+/// The purpose of a next step, and the arguments of `keyless-cli` if it is one call on this node.
+type Step = (&'static str, &'static [&'static str]);
+
+macro_rules! marked {
+    (while_unloaded $variant:ident) => {
+        WarningKind::$variant
+    };
+}
+
+macro_rules! warnings {
+    ($(
+        $variant:ident = $name:literal, $severity:ident $(, $mark:ident)?:
+        $sentence:literal
+        $(=> $purpose:literal $command:tt)?;
+    )*) => {
+        /// The types of warnings.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        #[non_exhaustive]
+        pub enum WarningKind {
+            $(#[doc = $sentence] $variant,)*
+        }
+
+        impl WarningKind {
+            /// Every type.
+            pub const ALL: &[Self] = &[$(Self::$variant),*];
+
+            /// The types that are also raised for a wallet that is not loaded.
+            pub const WHILE_UNLOADED: &[Self] = &[$($(marked!($mark $variant),)?)*];
+
+            /// The name in RPC results and metrics.
+            pub const fn as_str(self) -> &'static str {
+                match self {
+                    $(Self::$variant => $name,)*
+                }
+            }
+
+            /// What is wrong, without amounts, addresses or text that an operator wrote.
+            pub const fn sentence(self) -> &'static str {
+                match self {
+                    $(Self::$variant => $sentence,)*
+                }
+            }
+
+            const fn severity(self) -> Severity {
+                match self {
+                    $(Self::$variant => Severity::$severity,)*
+                }
+            }
+
+            /// The usual next step.
+            pub(crate) const fn step(self) -> Option<Step> {
+                match self {
+                    $($(Self::$variant => Some(($purpose, &$command)),)?)*
+                    _ => None,
+                }
+            }
+        }
+    };
+}
+
+// A row has the name, the severity, the fixed sentence, and the next step. It has no step if the remedy depends on the
+// cause, which the message then names.
+warnings! {
+    DepartedMembers = "departed_members", Critical:
+        "Former members can sign with their old shares."
+        => "Create a wallet with the present members, and retire this one for it" ["retirewallet", "<successor>"];
+    DiskUnwritable = "disk_unwritable", Critical:
+        "A member cannot write the wallet's database.";
+    MemberSuspended = "member_suspended", Warning:
+        "An operator has suspended a member."
+        => "If you agree, suspend the member here too" ["suspendcosigner", "<member>"];
+    BackupFailed = "backup_failed", Warning:
+        "The automatic backup has failed.";
+    BackupOutdated = "backup_outdated", Warning:
+        "This member has no backup of its current share."
+        => "Back up the share" ["backupwallet", "<file>"];
+    BackupUnverified = "backup_unverified", Warning:
+        "The last backup of this member's share is not verified."
+        => "Verify the backup" ["verifysharebackup", "<file>"];
+    PaperOutdated = "paper_outdated", Warning:
+        "This member's paper share is outdated."
+        => "Make a new paper share, and record it" ["recordpapershare", "<epoch>"];
+    WalletFrozen = "wallet_frozen", Critical, while_unloaded:
+        "The wallet is frozen on this member."
+        => "When the danger is over, lift the freeze on each member" ["unfreezewallet"];
+    MemberFrozen = "member_frozen", Warning, while_unloaded:
+        "The wallet is still frozen on another member."
+        => "Ask that member's administrator to lift the freeze" [];
+    PolicyLoosened = "policy_loosened", Warning, while_unloaded:
+        "Another member has loosened its signing policy, or has scheduled that."
+        => "If its operator did not intend the change, freeze the wallet" ["freezewallet", "<reason>"];
+    MemberOutdated = "member_outdated", Warning:
+        "Another member runs a release that lacks some guarantees."
+        => "Upgrade Keyless on that member" [];
+    BackupsIncomplete = "backups_incomplete", Warning:
+        "Too few of the members' last backups are known to be of one epoch."
+        => "Make a backup on each member that lacks a current one" ["backupwallet", "<file>"];
+    PapersIncomplete = "papers_incomplete", Warning:
+        "Too few of the members' recorded paper shares are of one epoch."
+        => "Make paper shares of one epoch, and record each on its member" ["recordpapershare", "<epoch>"];
+    BalanceUncertain = "balance_uncertain", Warning:
+        "The balance may be wrong, because this node has not scanned everything.";
+    MemberAbsent = "member_absent", Warning:
+        "A member has not been connected for a long time."
+        => "If the member is lost, replace it" ["replacemember", "<member>", "<code>", "<fingerprint>"];
+    MemberWithoutShare = "member_without_share", Warning:
+        "A member was left out of a change of shares, and is not repaired yet."
+        => "Ask its operator to repair the share. If the member is lost, replace it"
+            ["replacemember", "<member>", "<code>", "<fingerprint>"];
+    RefreshOverdue = "refresh_overdue", Warning:
+        "The scheduled refresh of the shares is overdue."
+        => "Start and unlock every member" [];
+    RuleUnmeetable = "rule_unmeetable", Warning:
+        "A rule of this member's policy depends on a former member."
+        => "Change the rule" ["setsigningpolicy", "<file>"];
+    RetiredHasCoins = "retired_has_coins", Warning:
+        "The wallet is retired on this member, and still has coins."
+        => "Move the coins to the successor" ["movecoins"];
+    RetiredElsewhere = "retired_elsewhere", Warning:
+        "Another member's operator has retired the wallet."
+        => "If you agree with the move, retire the wallet here too" ["retirewallet", "<successor>"];
+    FallbackOpen = "fallback_open", Critical:
+        "The fallback key can now spend coins without the members."
+        => "Restart the fallback's delay" ["renewcoins"];
+    FallbackNear = "fallback_near", Warning:
+        "The fallback key can soon spend coins without the members."
+        => "Restart the fallback's delay" ["renewcoins"];
+    FallbackUnexported = "fallback_unexported", Warning:
+        "This member has made no current export for the fallback key's holder."
+        => "Print the instructions for the fallback's holder" ["exportfallback"];
+    PolicyUnconfirmed = "policy_unconfirmed", Warning:
+        "This member's policy may be outdated, so it asks its operator about every request."
+        => "Check the policy, then confirm or correct it" ["setsigningpolicy", "<file>"];
 }
 
 impl WarningKind {
-    pub const ALL: &[Self] = &[
-        Self::DepartedMembers,
-        Self::DiskUnwritable,
-        Self::MemberSuspended,
-        Self::BackupFailed,
-        Self::BackupOutdated,
-        Self::BackupUnverified,
-        Self::PaperOutdated,
-        Self::WalletFrozen,
-        Self::MemberFrozen,
-        Self::PolicyLoosened,
-        Self::PolicyUnconfirmed,
-        Self::MemberOutdated,
-        Self::BackupsIncomplete,
-        Self::PapersIncomplete,
-        Self::BalanceUncertain,
-        Self::MemberAbsent,
-        Self::MemberWithoutShare,
-        Self::RefreshOverdue,
-        Self::RuleUnmeetable,
-        Self::RetiredHasCoins,
-        Self::RetiredElsewhere,
-        Self::FallbackOpen,
-        Self::FallbackNear,
-        Self::FallbackUnexported,
-    ];
-
-    /// The types that are also raised for a wallet that is not loaded.
-    pub const WHILE_UNLOADED: &[Self] = &[Self::WalletFrozen, Self::MemberFrozen, Self::PolicyLoosened];
-
-    /// The name in RPC results and metrics.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::DepartedMembers => "departed_members",
-            Self::DiskUnwritable => "disk_unwritable",
-            Self::MemberSuspended => "member_suspended",
-            Self::BackupFailed => "backup_failed",
-            Self::BackupOutdated => "backup_outdated",
-            Self::BackupUnverified => "backup_unverified",
-            Self::PaperOutdated => "paper_outdated",
-            Self::WalletFrozen => "wallet_frozen",
-            Self::MemberFrozen => "member_frozen",
-            Self::PolicyLoosened => "policy_loosened",
-            Self::PolicyUnconfirmed => "policy_unconfirmed",
-            Self::MemberOutdated => "member_outdated",
-            Self::BackupsIncomplete => "backups_incomplete",
-            Self::PapersIncomplete => "papers_incomplete",
-            Self::BalanceUncertain => "balance_uncertain",
-            Self::MemberAbsent => "member_absent",
-            Self::MemberWithoutShare => "member_without_share",
-            Self::RefreshOverdue => "refresh_overdue",
-            Self::RuleUnmeetable => "rule_unmeetable",
-            Self::RetiredHasCoins => "retired_has_coins",
-            Self::RetiredElsewhere => "retired_elsewhere",
-            Self::FallbackOpen => "fallback_open",
-            Self::FallbackNear => "fallback_near",
-            Self::FallbackUnexported => "fallback_unexported",
-        }
+    /// The type with this [name](Self::as_str).
+    pub(crate) fn named(name: &str) -> Option<Self> {
+        Self::ALL.iter().copied().find(|kind| kind.as_str() == name)
     }
 }
 
+/// One warning of a wallet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Warning {
@@ -128,15 +164,82 @@ pub struct Warning {
     pub reason: Option<String>,
     /// Tells one member's freezes, or loosenings, apart.
     pub id: Option<String>,
+    /// The message without its advice. `None` if it has no advice.
+    summary: Option<String>,
+    step: Option<Step>,
 }
 
 impl Warning {
+    /// A warning whose message says what is wrong, with the usual next step of its type.
     pub const fn new(kind: WarningKind, message: String) -> Self {
-        Self { kind, message, members: Vec::new(), reported_by: None, reason: None, id: None }
+        let step = kind.step();
+        Self { kind, message, members: Vec::new(), reported_by: None, reason: None, id: None, summary: None, step }
     }
 
-    pub(crate) fn shown(self) -> keyless_api::quorum::Warning {
-        let Self { kind, message, members, reported_by, reason, id } = self;
-        keyless_api::quorum::Warning { kind: kind.as_str().to_owned(), message, members, reported_by, reason, id }
+    /// Appends text that names methods. The summary, which the console shows beside a link, leaves it out.
+    #[must_use]
+    pub fn advise(mut self, advice: &str) -> Self {
+        self.summary.get_or_insert_with(|| self.message.clone());
+        self.message += advice;
+        self
+    }
+
+    /// Appends text that the summary keeps.
+    #[must_use]
+    pub fn explain(mut self, text: &str) -> Self {
+        self.summary = self.summary.map(|summary| summary + text);
+        self.message += text;
+        self
+    }
+
+    /// Replaces the usual next step: its purpose, and the arguments of `keyless-cli`.
+    #[must_use]
+    pub fn with_step(self, step: Option<Step>) -> Self {
+        Self { step, ..self }
+    }
+
+    /// The row of `warning_details`. `describe` puts members' names into a text.
+    pub fn to_value(&self, describe: impl Fn(&str) -> String) -> Value {
+        let row = self.clone().shown();
+        Value::of(&shown::Warning { message: describe(&row.message), summary: describe(&row.summary), ..row })
+    }
+
+    pub(crate) fn shown(self) -> shown::Warning {
+        let Self { kind, message, members, reported_by, reason, id, summary, step } = self;
+        shown::Warning {
+            kind: kind.as_str().to_owned(),
+            summary: summary.unwrap_or_else(|| message.clone()),
+            message,
+            members,
+            reported_by,
+            reason,
+            id,
+            severity: kind.severity(),
+            next_step: step.map(|(purpose, _)| purpose.to_owned()),
+            command: step.iter().flat_map(|(_, words)| *words).map(|word| (*word).to_owned()).collect(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_step_calls_a_method() {
+        for kind in WarningKind::ALL {
+            assert_eq!(WarningKind::named(kind.as_str()), Some(*kind));
+            let method = kind.step().and_then(|(_, command)| command.first());
+            assert!(method.is_none_or(|method| crate::methods::declaration(method).is_some()), "{kind:?}");
+        }
+    }
+
+    #[test]
+    fn the_summary_is_the_message_without_its_advice() {
+        let plain = Warning::new(WarningKind::FallbackOpen, "Open.".to_owned());
+        assert_eq!(plain.clone().shown().summary, "Open.");
+        let row = plain.advise(" Run renewcoins.").explain(" All count.").shown();
+        assert_eq!([row.message, row.summary], ["Open. Run renewcoins. All count.", "Open. All count."]);
+        assert_eq!((row.severity, row.command), (Severity::Critical, vec!["renewcoins".to_owned()]));
     }
 }

@@ -1,6 +1,7 @@
 //! Saves a changed policy. A change that loosens the policy is set only after the operator has seen how.
 
 use axum::response::Response;
+use keyless_api::policy::{Comparison, PolicyInfo, Rule, Scheduled};
 use maud::{Markup, html};
 use serde_json::{Value, json};
 
@@ -9,7 +10,6 @@ use crate::markup::{Tone, banner, card, hidden};
 use crate::node::{CallError, CallResult, unreadable};
 use crate::outcome::Outcome;
 use crate::page::Page;
-use crate::results::policy::{Comparison, PolicyInfo, PolicySet, Rule, Scheduled};
 use crate::view::member::prose;
 
 /// The policy in force, in a form that can be changed and sent back.
@@ -23,7 +23,7 @@ pub struct Current {
 pub struct Proposal {
     wallet: Option<String>,
     policy: String,
-    version: i64,
+    version: u64,
     compared: Comparison,
 }
 
@@ -43,7 +43,7 @@ impl Current {
     }
 
     /// Fails unless the policy in force still has this version.
-    pub async fn at(page: &Page, version: i64) -> CallResult<Self> {
+    pub async fn at(page: &Page, version: u64) -> CallResult<Self> {
         Some(Self::load(page).await?).filter(|current| current.info.version == version).ok_or_else(|| {
             CallError::invalid("The policy changed while you edited it. Check the rules in force, then save again.")
         })
@@ -70,12 +70,12 @@ fn without_exponents(value: &Value) -> Value {
 }
 
 /// Sets a policy that loosens nothing. For any other, the outcome is the question whether to set it.
-pub async fn propose(page: &Page, policy: &str, version: i64) -> CallResult<Outcome> {
+pub async fn propose(page: &Page, policy: &str, version: u64) -> CallResult<Outcome> {
     let compared = match page.rpc.call::<Comparison>("comparesigningpolicy", json!([policy])).await {
         Ok(compared) if compared.loosens.is_empty() => return set(page, policy, version).await,
         Ok(compared) => compared,
         Err(error) if error.code == CallError::FORBIDDEN => {
-            Comparison { loosens: vec![format!("What it loosens is not known: {error}")], delay: None }
+            Comparison { loosens: vec![format!("What it loosens is not known: {error}")], ..Comparison::default() }
         }
         Err(error) => return Err(error),
     };
@@ -132,9 +132,9 @@ pub async fn confirm(page: Page) -> Response {
 }
 
 /// Sets a policy, unless the one in force is no longer `version`.
-async fn set(page: &Page, policy: &str, version: i64) -> CallResult<Outcome> {
+async fn set(page: &Page, policy: &str, version: u64) -> CallResult<Outcome> {
     Current::at(page, version).await?;
-    let result = page.rpc.call::<PolicySet>("setsigningpolicy", json!([policy])).await?;
+    let result = page.rpc.call::<PolicyInfo>("setsigningpolicy", json!([policy])).await?;
     Ok(if result.scheduled.is_some() {
         Outcome::done("The change is scheduled. Until then, the rules in force are those below.", &[])
     } else {

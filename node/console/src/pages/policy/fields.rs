@@ -1,15 +1,15 @@
 //! The fields that the policy's forms share: how a value is shown in them, and how it is read back.
 
-use bitcoin::{Amount, Denomination, SignedAmount};
+use bitcoin::{Amount, Denomination};
+use keyless_api::policy::Limit;
 use maud::{Markup, html};
 use serde_json::{Value, json};
 
 use crate::form::Form;
 use crate::node::{CallError, CallResult};
 use crate::page::Page;
-use crate::results::policy::Limit;
 
-const UNITS: [(&str, i64); 4] = [("days", 86_400), ("hours", 3_600), ("minutes", 60), ("seconds", 1)];
+const UNITS: [(&str, u64); 4] = [("days", 86_400), ("hours", 3_600), ("minutes", 60), ("seconds", 1)];
 
 /// What a form shows at first, as names and values.
 #[derive(Default)]
@@ -21,7 +21,7 @@ impl Initial {
     }
 
     /// `None` leaves the field empty.
-    pub fn set_amount(&mut self, name: &str, amount: Option<SignedAmount>) {
+    pub fn set_amount(&mut self, name: &str, amount: Option<Amount>) {
         if let Some(amount) = amount {
             self.set(name, amount.to_string_in(Denomination::Bitcoin));
         }
@@ -32,8 +32,9 @@ impl Initial {
         self.set_duration(prefix, limit.seconds);
     }
 
-    pub fn set_duration(&mut self, prefix: &str, seconds: i64) {
-        let Some((unit, length)) = UNITS.into_iter().find(|(_, length)| seconds > 0 && seconds % length == 0) else {
+    pub fn set_duration(&mut self, prefix: &str, seconds: u64) {
+        let Some((unit, length)) = UNITS.into_iter().find(|(_, length)| seconds > 0 && seconds.is_multiple_of(*length))
+        else {
             return;
         };
         self.set(&format!("{prefix}_length"), seconds / length);
@@ -80,10 +81,10 @@ pub fn duration_fields(values: &Form, prefix: &str, label: &str, default: &str) 
 }
 
 /// The seconds in [`duration_fields`]. `None` if they cannot be read.
-pub fn seconds(form: &Form, prefix: &str) -> Option<i64> {
+pub fn seconds(form: &Form, prefix: &str) -> Option<u64> {
     let length = form.get(&format!("{prefix}_length")).parse::<u32>().ok()?;
     let (_, seconds) = UNITS.into_iter().find(|(name, _)| form.get(&format!("{prefix}_unit")) == *name)?;
-    Some(i64::from(length) * seconds)
+    Some(u64::from(length) * seconds)
 }
 
 /// The amount and the window of one limit.

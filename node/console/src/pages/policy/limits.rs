@@ -1,7 +1,9 @@
 //! The settings that bind every request, whichever rule matches: their form, and how much of each limit is used.
 
 use axum::response::Response;
-use bitcoin::SignedAmount;
+use bitcoin::Amount;
+use keyless_api::number::Decimal;
+use keyless_api::policy::{Limit, LimitUse, Policy};
 use maud::{Markup, html};
 use serde_json::{Value, json};
 
@@ -13,7 +15,6 @@ use crate::node::{CallError, CallResult};
 use crate::outcome::Outcome;
 use crate::page::Page;
 use crate::quorum::Quorum;
-use crate::results::policy::{Limit, LimitUse, Policy};
 use crate::view::layout;
 
 pub const PATH: &str = "/policy/limits";
@@ -35,7 +36,7 @@ pub fn describe(limit: &Limit) -> Markup {
 pub fn usage(limits: &[LimitUse]) -> Markup {
     let bar = |limit: &LimitUse| {
         let (most, used) = (limit.amount, limit.used);
-        let is_used_up = !limit.remaining.is_positive();
+        let is_used_up = limit.remaining == Amount::ZERO;
         html! {
             div {
                 p {
@@ -68,14 +69,14 @@ async fn content(page: &Page) -> CallResult<Markup> {
     let current = Current::load(page).await?;
     // A member without a policy starts from the node's defaults.
     let policy = current.info.policy.clone().unwrap_or_else(|| Policy {
-        max_fee: Some(SignedAmount::ONE_BTC / 10),
-        max_feerate: Some(1_000.0),
+        max_fee: Some(Amount::ONE_BTC / 10),
+        max_feerate: Some(Decimal(1_000_000)),
         cross_scheme: Some(page.is_regtest()),
         ..Policy::default()
     });
     let mut values = Initial::default();
     values.set_amount("max_fee", policy.max_fee);
-    policy.max_feerate.into_iter().for_each(|rate| values.set("max_feerate", rate));
+    policy.max_feerate.into_iter().for_each(|rate| values.set("max_feerate", rate.value()));
     for (number, limit) in policy.limits.iter().enumerate() {
         values.set_limit(&format!("limit{number}"), limit);
     }

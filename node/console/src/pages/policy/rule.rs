@@ -1,6 +1,7 @@
 //! The form that adds, changes, moves or removes one rule.
 
 use axum::response::Response;
+use keyless_api::policy::Rule;
 use maud::{Markup, html};
 use serde_json::{Value, json};
 
@@ -12,13 +13,22 @@ use crate::node::{CallError, CallResult};
 use crate::outcome::Outcome;
 use crate::page::Page;
 use crate::quorum::Quorum;
-use crate::results::policy::Rule;
 use crate::view::layout;
 use crate::view::member::chip;
 
 pub const PATH: &str = "/policy/rule";
 
 const ACTIONS: [(&str, &str); 3] = [("ask", "Ask me"), ("sign", "Sign"), ("refuse", "Refuse")];
+
+/// An empty list of recipients allows no payment, while a missing one allows all.
+pub fn lists_nobody(rule: &Rule) -> bool {
+    rule.recipients.as_ref().is_some_and(Vec::is_empty)
+}
+
+/// Whether a rule has no condition, so that no later rule is ever tried.
+pub fn matches_everything(rule: &Rule) -> bool {
+    matches!(rule, Rule { max_amount: None, limit: None, recipients: None, hours: None, coordinators: None, .. })
+}
 
 /// The place of the rule that the URL names. Without a name the rule is new.
 fn named(page: &Page, rules: &[Rule]) -> CallResult<Option<usize>> {
@@ -43,7 +53,7 @@ fn initial(rule: &Rule, place: usize) -> Initial {
     values.set_amount("max_amount", rule.max_amount);
     rule.limit.iter().for_each(|limit| values.set_limit("limit", limit));
     values.set("recipients", rule.recipients.as_deref().unwrap_or_default().join("\n"));
-    if rule.lists_nobody() {
+    if lists_nobody(rule) {
         values.set("nobody", "on");
     }
     if let Some((from, to)) = rule.hours.as_ref().and_then(|hours| hours.split_once('-')) {
@@ -63,7 +73,7 @@ async fn content(page: &Page) -> CallResult<Markup> {
     let existing = named(page, &others)?;
     let rule = existing.map(|place| others.remove(place)).unwrap_or_default();
     // A new rule starts at the last place at which it has an effect.
-    let place = existing.or_else(|| others.iter().position(Rule::matches_everything)).unwrap_or(others.len());
+    let place = existing.or_else(|| others.iter().position(matches_everything)).unwrap_or(others.len());
     let values = initial(&rule, place).or_typed(page);
     let form = html! {
         (current.version_field())

@@ -1,6 +1,8 @@
 //! Verifying a backup, and restoring one on a new machine.
 
 use axum::response::Response;
+use keyless_api::members::{OwnInfo, SetupCode};
+use keyless_api::shares::BackupCheck;
 use maud::{Markup, html};
 use serde_json::json;
 
@@ -10,9 +12,9 @@ use crate::node::{CallError, CallResult, ErrorKind};
 use crate::outcome::Outcome;
 use crate::page::Page;
 use crate::pages::setup;
-use crate::results::quorum::{BackupCheck, OwnInfo, Peer};
 use crate::upload::Upload;
 use crate::view::layout;
+use crate::view::member::Name;
 
 pub const RESTORE: &str = "/recovery/restore";
 
@@ -44,10 +46,13 @@ fn unusable(checked: &BackupCheck) -> CallError {
     CallError::invalid(if checked.outdated {
         format!(
             "This backup is outdated: it is of epoch {}, and the shares have changed since. Make a new one on its member.",
-            checked.epoch
+            checked.epoch.unwrap_or_default()
         )
     } else {
-        format!("This backup cannot be used: {}. Check the file and its passphrase.", checked.reason)
+        format!(
+            "This backup cannot be used: {}. Check the file and its passphrase.",
+            checked.reason.as_deref().unwrap_or_default()
+        )
     })
 }
 
@@ -59,16 +64,17 @@ pub async fn verify(mut upload: Upload) -> Response {
         if !checked.valid {
             return Err(unusable(&checked));
         }
-        let (wallet, member) = (checked.wallet.unwrap_or_default(), checked.peerid);
+        let (wallet, member) = (checked.wallet.unwrap_or_default(), checked.peerid.unwrap_or_default());
         let said = format!(
             "The backup is valid. It holds the share of {member} in the wallet \"{wallet}\", of epoch {}.",
-            checked.epoch
+            checked.epoch.unwrap_or_default()
         );
         let mut outcome = Outcome::done(said, &[]);
         if page.rpc.get::<OwnInfo>("getcosignerinfo").await.is_ok_and(|own| own.peerid != member) {
             let warning = format!(
-                "It is not this node's backup. Compare the fingerprint of {member} with its operator, and keep the file \
-                 apart from the other members' backups."
+                "It is not this node's backup. Compare the fingerprint of {member}, {}, with its operator, and keep the \
+                 file apart from the other members' backups.",
+                Name::of(&page, &member).fingerprint
             );
             outcome.notices.push((Tone::Warn, warning));
         }
@@ -125,7 +131,7 @@ async fn restore_file(page: &Page, path: &str) -> CallResult<(String, Outcome)> 
     let wallet = checked.wallet.as_deref().ok_or_else(|| unusable(&checked))?;
     let mut codes = Vec::new();
     for code in pasted_lines(page.form.get("codes")) {
-        if node.call::<Peer>("decodesetupcode", json!([code])).await?.peerid != checked.peerid {
+        if Some(node.call::<SetupCode>("decodesetupcode", json!([code])).await?.peerid) != checked.peerid {
             codes.push(code);
         }
     }
@@ -133,7 +139,7 @@ async fn restore_file(page: &Page, path: &str) -> CallResult<(String, Outcome)> 
         setup::save_name(page).await?;
     }
     for code in codes {
-        node.call::<Peer>("addcosigner", json!([code])).await?;
+        node.act("addcosigner", json!([code])).await?;
     }
     let force = page.form.find("force").is_some();
     let params = json!({"wallet_name": wallet, "backup_file": path, "force": force, "passphrase": passphrase(page)});

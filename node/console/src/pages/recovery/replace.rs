@@ -1,6 +1,7 @@
 //! Replacing a member, as each member that stays sees it.
 
 use axum::response::Response;
+use keyless_api::shares::Admission;
 use maud::{Markup, html};
 use serde_json::json;
 
@@ -10,7 +11,6 @@ use crate::node::CallResult;
 use crate::outcome::Outcome;
 use crate::page::Page;
 use crate::quorum::Quorum;
-use crate::results::quorum::Admission;
 use crate::view::layout;
 use crate::view::member::Name;
 

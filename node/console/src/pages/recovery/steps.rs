@@ -1,14 +1,14 @@
 //! What this member's operator must do next. The steps follow from the node's state, so they survive a restart, and every
 //! member sees its own part of a recovery that another has begun.
 
+use keyless_api::members::Cosigner;
+use keyless_api::quorum::{Member, Session};
 use maud::{Markup, html};
 
 use super::replace;
 use crate::markup::{self, Tone, banner, hidden};
 use crate::page::Page;
 use crate::quorum::Quorum;
-use crate::results::quorum::{Cosigner, Member, Session};
-use crate::view::health::explanation;
 use crate::view::member::{Name, chip, prose};
 
 struct Step {
@@ -92,7 +92,7 @@ fn housekeeping(page: &Page, quorum: &Quorum) -> Vec<Step> {
             "Choose a passphrase",
         ));
     }
-    if quorum.info.backup_outdated {
+    if quorum.info.backup.as_ref().is_some_and(|backup| backup.backup_outdated) {
         steps.push(share(
             "Make a new backup",
             "No backup holds the current share. Make one, then destroy any older ones.",
@@ -133,8 +133,8 @@ async fn all(page: &Page, quorum: Option<&Quorum>) -> Vec<Step> {
     }
     if let Some(quorum) = quorum {
         steps.extend(under_way(page, quorum));
-        for reason in quorum.health().reasons.iter().filter(|reason| reason.kind == "rule_unmeetable") {
-            let step = Step::new(Tone::Bad, "A rule can no longer be met", explanation(page, reason));
+        for reason in quorum.health.reasons.iter().filter(|reason| reason.kind == "rule_unmeetable") {
+            let step = Step::new(Tone::Bad, "A rule can no longer be met", prose(page, &reason.message));
             steps.push(step.leading_to(page, "/policy", "Change the rule"));
         }
         for member in quorum.members().iter().filter(|member| !member.online && !member.suspended) {

@@ -1,6 +1,8 @@
 //! Getting a share from the other members: on a new machine in a member's place, or on a member that has lost its own.
 
 use axum::response::Response;
+use keyless_api::members::OwnInfo;
+use keyless_api::shares::{Recovered, RemoteWallet, Repaired};
 use maud::{Markup, html};
 use serde_json::json;
 
@@ -11,7 +13,6 @@ use crate::node::{CallError, CallResult, ErrorKind};
 use crate::page::Page;
 use crate::pages::members::new_epoch;
 use crate::pages::setup;
-use crate::results::quorum::{NewShares, OwnInfo, RemoteWallet};
 use crate::view::layout;
 use crate::view::member::chip;
 
@@ -42,20 +43,23 @@ pub async fn show(page: Page) -> Response {
 }
 
 /// Leads to the next steps, also if the repair waits for approvals. Other errors lead back to the form.
-async fn finish(mut page: Page, form: &str, wallet: &str, repaired: CallResult<NewShares>) -> Response {
+async fn finish(mut page: Page, form: &str, wallet: &str, repaired: CallResult<Repaired>) -> Response {
     let goes_on = repaired.as_ref().err().is_none_or(|error| error.kind == ErrorKind::AwaitingApproval);
     // The wallet may still be scanning the chain.
     if page.rpc.loaded_wallets().await.is_ok_and(|loaded| loaded.iter().any(|name| name == wallet)) {
         page.rpc.wallet = Some(wallet.to_owned());
     }
-    page.finish(if goes_on { super::PATH } else { form }, repaired.map(|result| new_epoch(&result)))
+    page.finish(
+        if goes_on { super::PATH } else { form },
+        repaired.map(|new| new_epoch(new.epoch, &new.outcome.warnings)),
+    )
 }
 
 pub async fn submit(page: Page) -> Response {
     let params = json!([pasted_lines(page.form.get("lines")), page.form.get("fingerprint")]);
-    let repaired = page.rpc.for_wallet(None).call::<NewShares>("recovershare", params).await;
+    let repaired = page.rpc.for_wallet(None).call::<Recovered>("recovershare", params).await;
     let wallet = repaired.as_ref().map(|result| result.wallet.clone()).unwrap_or_default();
-    finish(page, PATH, &wallet, repaired).await
+    finish(page, PATH, &wallet, repaired.map(|result| result.repair)).await
 }
 
 pub async fn show_own(page: Page) -> Response {

@@ -2,6 +2,7 @@
 //!
 //! The wallet selects the coins again when it pays, so the fee is an estimate. An idempotency key makes two confirmations pay once.
 
+use keyless_api::payments::{Output, Payment, Review};
 use serde_json::json;
 
 use super::draft::{Draft, Reviewed};
@@ -10,7 +11,7 @@ use crate::outcome::Outcome;
 use crate::page::Page;
 use crate::results::chain::Analysis;
 use crate::results::from_btc;
-use crate::results::payment::{Funded, Payment, Review};
+use crate::results::wallet::Funded;
 use crate::sessions::random_token;
 use crate::view::fee;
 
@@ -41,11 +42,13 @@ pub async fn draft(page: &Page) -> CallResult<Outcome> {
     ] {
         params[name] = value;
     }
-    let payments = vec![Payment { address: Some(recipient.to_owned()), amount: paid, ..Payment::default() }];
+    let output = Output { address: Some(recipient.to_owned()), amount: paid.unsigned_abs(), ..Output::default() };
+    let payments = vec![Payment { output, ..Payment::default() }];
+    let (fee, vsize) = (funded.fee.unsigned_abs(), analysis.estimated_vsize.unwrap_or_default());
     Ok(page.retyped().showing(Reviewed {
         wallet: page.rpc.wallet.clone(),
         draft: Draft { back: page.url(&page.path), ..Draft::default() },
-        review: Review { payments, fee: funded.fee, vsize: analysis.estimated_vsize, ..Review::default() },
+        review: Review { payments, fee, vsize, ..Review::default() },
         policy: page.rpc.call("testsigningpolicy", json!([funded.psbt])).await.ok(),
         by_address: Some(params),
         ..Reviewed::default()

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use keyless_api::payments::{RecipientList, Review};
+use keyless_api::policy::Decision;
+use keyless_api::quorum::QuorumInfo;
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
 
 use crate::node::CallResult;
 use crate::outcome::Outcome;
 use crate::page::Page;
-use crate::results::payment::{RecipientList, Review};
-use crate::results::policy::Decision;
-use crate::results::quorum::QuorumInfo;
 use crate::results::wallet::Balances;
 
 #[derive(Default)]
@@ -53,7 +53,11 @@ impl Draft {
         let height = page.rpc.get::<Balances>("getbalances").await?.lastprocessedblock.height;
         let policy: Option<Decision> = page.rpc.call("testsigningpolicy", json!([self.psbt])).await.ok();
         let can_ask_others = policy.as_ref().is_some_and(|policy| policy.decision == "refuse")
-            && page.rpc.get::<QuorumInfo>("getquoruminfo").await.is_ok_and(|info| info.members.len() > info.threshold);
+            && page
+                .rpc
+                .get::<QuorumInfo>("getquoruminfo")
+                .await
+                .is_ok_and(|info| info.members.len() > usize::from(info.threshold));
         let wallet = page.rpc.wallet.clone();
         Ok(page.retyped().showing(Reviewed {
             wallet,

@@ -1,7 +1,9 @@
 //! The forms that start a payment: one recipient, a list, or a PSBT. Each leads to a review.
 
 use axum::response::Response;
-use bitcoin::{Denomination, OutPoint, SignedAmount};
+use bitcoin::{Amount, Denomination, OutPoint, SignedAmount};
+use keyless_api::books::Available;
+use keyless_api::payments::{Question, Recipient, Recipients};
 use maud::{Markup, html};
 use serde_json::{Value, json};
 
@@ -14,8 +16,7 @@ use crate::node::{CallError, CallResult};
 use crate::outcome::Outcome;
 use crate::page::Page;
 use crate::quorum::Quorum;
-use crate::results::payment::{Funded, Question, Recipient, RecipientList};
-use crate::results::wallet::{Available, Balances, Unspent};
+use crate::results::wallet::{Balances, Funded, Unspent};
 use crate::view::balance::Funds;
 use crate::view::quorum;
 use crate::view::{fee, health, layout};
@@ -44,7 +45,7 @@ async fn content(page: &Page) -> CallResult<Markup> {
     Ok(html! {
         @if quorum.is_locked() {
             (quorum::locked_banner(page, &quorum.info.wallet))
-        } @else { (health::obstacle(page, quorum.health())) }
+        } @else { (health::obstacle(page, &quorum.health)) }
         @if !is_by_address {
             nav.tabs aria-label="Kind of payment" {
                 @for (path, name) in [(ONE, "One recipient"), (LIST, "Several recipients"), (PSBT, "From a PSBT")] {
@@ -82,7 +83,7 @@ fn recipient_fields(page: &Page) -> Markup {
         }
         (question(page))
         (checkbox(page, "subtract", "Subtract the fee from the amount"))
-        (checkbox(page, "everything", "Send everything: the chosen coins, or else all that are not frozen"))
+        (checkbox(page, "everything", "Send everything: the chosen coins, or else all that are not locked"))
     }
 }
 
@@ -158,7 +159,7 @@ fn funding_fields(page: &Page) -> Markup {
         @for coin in &coins { (hidden("coin", coin)) }
         p #coins .muted {
             @if coins.is_empty() { "The wallet chooses the coins. " } @else {
-                "Spends exactly the " (count(coins.len() as i64, "coin")) " that you chose. "
+                "Spends exactly the " (count(coins.len(), "coin")) " that you chose. "
             }
             a href=(page.url("/coins")) { "Choose coins" }
         }
@@ -192,7 +193,7 @@ async fn everything(page: &Page, chosen: &[Value]) -> CallResult<(Vec<Value>, Si
     // The unspent coins include those of waiting payments, which no other payment can spend.
     if chosen.is_empty() {
         let funds: Option<Available> = page.rpc.if_allowed("getavailablebalance", json!([])).await?;
-        if funds.is_some_and(|funds| funds.reserved.is_positive()) {
+        if funds.is_some_and(|funds| funds.reserved > Amount::ZERO) {
             return Err(CallError::invalid(
                 "A waiting payment holds some of the coins. Finish or cancel it first, or enter an amount.",
             ));
@@ -203,7 +204,7 @@ async fn everything(page: &Page, chosen: &[Value]) -> CallResult<(Vec<Value>, Si
     let is_spent = |coin: &&Unspent| if chosen.is_empty() { coin.safe } else { chosen.contains(&input(coin)) };
     let coins: Vec<&Unspent> = unspent.iter().filter(is_spent).collect();
     if coins.is_empty() || coins.len() < chosen.len() {
-        return Err(CallError::invalid("The coins to send are spent, frozen or not yet confirmed. Look at Coins."));
+        return Err(CallError::invalid("The coins to send are spent, locked or not yet confirmed. Look at Coins."));
     }
     Ok((coins.iter().map(|coin| input(coin)).collect(), coins.iter().map(|coin| coin.amount).sum()))
 }
@@ -227,13 +228,10 @@ async fn fund(page: &Page) -> CallResult<Outcome> {
     // The form for one recipient shows its unit.
     let assume_unit = form.find("list").is_none();
     let answers = json!({"unit": answer("unit"), "decimal_mark": answer("decimal_mark"), "assume_unit": assume_unit});
-    let list = page
-        .rpc
-        .call::<RecipientList>("decoderecipients", json!([form.find("list").unwrap_or(&typed), answers]))
-        .await?;
-    if let Some(question) = list.question {
-        return Ok(page.retyped().showing(question));
-    }
+    let list = match page.rpc.call("decoderecipients", json!([form.find("list").unwrap_or(&typed), answers])).await? {
+        Recipients::Clear(list) => list,
+        Recipients::Unclear { question } => return Ok(page.retyped().showing(question)),
+    };
     let output = |recipient: &Recipient| json!({recipient.address.as_str(): recipient.amount.to_string_in(Denomination::Bitcoin)});
     let outputs: Vec<Value> = list.recipients.iter().map(output).collect();
     let mut options = fee::options(form)?;

@@ -7,6 +7,8 @@ use std::sync::Arc;
 
 use axum::response::Response;
 use base64::Engine as _;
+use keyless_api::payments::{Recipient, Review, Started};
+use keyless_api::quorum::Session;
 
 use maud::{Markup, html};
 use serde_json::json;
@@ -17,17 +19,15 @@ use crate::markup::format::{abbreviated, btc, grouped, time};
 use crate::markup::{Tone, banner, card, copyable, hidden, table};
 use crate::node::{CallError, CallResult};
 use crate::outcome::Outcome;
-use crate::page::{Page, download};
+use crate::page::{self, Page, download};
 use crate::pages::policy::decision;
-use crate::results::payment::{Recipient, Review, Started};
-use crate::results::quorum::Session;
 use crate::view::layout;
 use crate::view::payment::Summary;
 use crate::view::replacement::{self, payee};
 
 pub const PATH: &str = "/send/review";
 /// Lock times from here on are Unix times, not heights.
-const FIRST_LOCK_TIME: i64 = 500_000_000;
+const FIRST_LOCK_TIME: u32 = 500_000_000;
 
 /// The outcome that the submitted form names.
 fn submitted(page: &Page) -> Arc<Outcome> {
@@ -51,7 +51,7 @@ async fn content(page: &Page) -> CallResult<Markup> {
     // A review can stay open for hours, while a colleague pays the same list.
     let fresh = if kept.by_address.is_none() { draft.describe(page).await.ok() } else { None };
     let current = fresh.as_ref().unwrap_or(review);
-    let rate = review.vsize.map(|vsize| format!("{:.1} sat/vB", review.fee.to_sat() as f64 / vsize));
+    let rate = (review.vsize > 0).then(|| format!("{:.1} sat/vB", review.fee.to_sat() as f64 / review.vsize as f64));
     let estimated = kept.by_address.as_ref().map(|_| "estimated".to_owned());
     let summary = Summary {
         page,
@@ -109,9 +109,9 @@ fn warnings(Reviewed { draft, height, .. }: &Reviewed, review: &Review) -> Marku
     html! {
         @if review.sent.is_some() { (banner(Tone::Plain, html! { "This transaction has already been sent." })) }
         @if review.inputs.iter().any(|coin| coin.locked) {
-            (banner(Tone::Warn, html! { "This transaction spends a frozen coin." }))
+            (banner(Tone::Warn, html! { "This transaction spends a locked coin." }))
         }
-        @if lock_time > *height {
+        @if i64::from(lock_time) > *height {
             (banner(Tone::Warn, html! {
                 "This transaction cannot confirm until after "
                 @if lock_time < FIRST_LOCK_TIME { "block " (grouped(lock_time)) } @else { (time(lock_time)) } "."
@@ -171,11 +171,11 @@ pub async fn confirm(page: Page) -> Response {
     let told = Ok(Outcome { notices, ..Outcome::default() });
     match send(&page, kept, &outcome.fields).await {
         Ok(Started { session: Some(id), .. }) => page.finish_with("/send/status", &[("id", &id)], told),
-        Ok(Started { txid, .. }) => page.finish_with("/wallet/transaction", &[("txid", &txid)], told),
-        // The review stays, and its Edit link still has what was typed.
-        Err(error) => {
-            page.finish(PATH, Ok(Outcome { notices: vec![(Tone::Bad, error.message)], ..Outcome::clone(&outcome) }))
+        Ok(Started { txid, .. }) => {
+            page.finish_with("/wallet/transaction", &[("txid", &txid.unwrap_or_default())], told)
         }
+        // The review stays, and its Edit link still has what was typed.
+        Err(error) => page.finish(PATH, Ok(Outcome { notices: page::notices(error), ..Outcome::clone(&outcome) })),
     }
 }
 
@@ -209,7 +209,7 @@ async fn send(page: &Page, kept: &Reviewed, typed: &Form) -> CallResult<Started>
 /// The label of each paid address, which is empty if it has none.
 fn labels(review: &Review) -> HashMap<&str, &str> {
     let labels = review.payments.iter().filter_map(|paid| {
-        Some((paid.address.as_deref()?, paid.label.as_ref().map_or("", |label| label.text.as_str())))
+        Some((paid.output.address.as_deref()?, paid.label.as_ref().map_or("", |label| label.text.as_str())))
     });
     labels.collect()
 }

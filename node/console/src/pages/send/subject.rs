@@ -1,16 +1,17 @@
 //! What a payment under way pays, to whom and why. Its signing session says none of that.
 
-use bitcoin::SignedAmount;
+use bitcoin::Amount;
+use keyless_api::approvals::PaymentRequest;
+use keyless_api::books::Entry;
+use keyless_api::payments::Payment;
+use keyless_api::quorum::Session;
 use maud::{Markup, Render, html};
 use serde_json::json;
 
 use super::draft::Reviewed;
 use crate::markup::format::{address, btc, count};
 use crate::page::Page;
-use crate::results::payment::{Course, Payment, RECORDED_RECIPIENTS};
-use crate::results::quorum::Session;
-use crate::results::wallet::Entry;
-use crate::view::payment::note;
+use crate::view::payment::{RECORDED_RECIPIENTS, note};
 use crate::view::replacement;
 
 /// How many of the wallet's newest requests are searched.
@@ -19,13 +20,14 @@ const SEARCHED_REQUESTS: usize = 25;
 struct Payee {
     name: String,
     address: String,
-    amount: SignedAmount,
+    amount: Amount,
 }
 
 impl Payee {
     fn of(payment: &Payment) -> Self {
         let name = payment.label.as_ref().map(|label| label.text.clone()).unwrap_or_default();
-        Self { name, address: payment.address.as_ref().unwrap_or(&payment.script).clone(), amount: payment.amount }
+        let output = &payment.output;
+        Self { name, address: output.address.as_ref().unwrap_or(&output.script).clone(), amount: output.amount }
     }
 }
 
@@ -52,14 +54,14 @@ impl Subject {
             return Some(Self::of_row(row));
         }
         let txid = payment.txid.as_ref()?;
-        let courses: Vec<Course> =
+        let requests: Vec<PaymentRequest> =
             page.rpc.if_allowed("listpaymentrequests", json!([SEARCHED_REQUESTS])).await.ok()??;
-        let course = courses.into_iter().rfind(|course| course.txid.as_ref() == Some(txid))?;
+        let request = requests.into_iter().rfind(|request| request.txid == *txid)?;
         Some(Self {
             title: None,
-            payees: course.payments.iter().map(Payee::of).collect(),
-            is_cut: course.payments.len() >= RECORDED_RECIPIENTS,
-            note: course.comment.unwrap_or_default(),
+            payees: request.payments.iter().map(Payee::of).collect(),
+            is_cut: request.payments.len() >= RECORDED_RECIPIENTS,
+            note: request.comment.unwrap_or_default(),
         })
     }
 
@@ -76,15 +78,18 @@ impl Subject {
 
     fn of_row(row: &Entry) -> Self {
         let paid = row.details.iter().filter(|detail| detail.amount.is_negative());
-        let payees =
-            paid.map(|paid| Payee { name: paid.label.clone(), address: paid.address.clone(), amount: -paid.amount });
+        let payees = paid.map(|paid| Payee {
+            name: paid.label.clone().unwrap_or_default(),
+            address: paid.address.clone().unwrap_or_default(),
+            amount: paid.amount.unsigned_abs(),
+        });
         Self { payees: payees.collect(), note: row.comment.clone().unwrap_or_default(), ..Self::default() }
     }
 }
 
 impl Render for Subject {
     fn render(&self) -> Markup {
-        let total: SignedAmount = self.payees.iter().map(|payee| payee.amount).sum();
+        let total: Amount = self.payees.iter().map(|payee| payee.amount).sum();
         html! {
             section #subject .card.narrow { div {
                 @if let Some(title) = self.title { h2 { (title) } }
@@ -95,7 +100,7 @@ impl Render for Subject {
                         @if !payee.name.is_empty() { p.payee { strong { bdi { (payee.name) } } } }
                         p { (address(&payee.address)) }
                     },
-                    all => { p.muted { "to " (count(all.len() as i64, "recipient")) @if self.is_cut { " or more" } } },
+                    all => { p.muted { "to " (count(all.len(), "recipient")) @if self.is_cut { " or more" } } },
                 }
                 @if !self.note.is_empty() { div.note { (note(&self.note)) } }
             } }

@@ -1,6 +1,7 @@
 //! Drafts one batch of a renewal or of a move to a fresh key, for the same review as a payment.
 
 use axum::response::Response;
+use keyless_api::payments::{RecipientList, Sweep};
 use maud::{Markup, html};
 use serde_json::json;
 
@@ -11,9 +12,7 @@ use crate::markup::format::count;
 use crate::node::CallResult;
 use crate::outcome::Outcome;
 use crate::page::Page;
-use crate::results::payment::{RecipientList, Sweep};
 use crate::view::fee;
-use crate::wording::for_console;
 
 pub fn fields(page: &Page) -> Markup {
     html! {
@@ -26,7 +25,7 @@ pub fn fields(page: &Page) -> Markup {
     }
 }
 
-/// The node itself warns of frozen coins.
+/// The node itself warns of locked coins.
 fn left_behind(sweep: &Sweep) -> Vec<String> {
     let causes = [
         (sweep.remaining, "Left for the next transaction"),
@@ -46,7 +45,7 @@ async fn draft(page: &Page, method: &str, path: &str) -> CallResult<Response> {
     }
     let sweep: Sweep = page.rpc.call(method, json!([options])).await?;
     let mut warnings = left_behind(&sweep);
-    warnings.extend(sweep.warnings.iter().map(|text| for_console(text)));
+    warnings.extend(sweep.warnings);
     let Some(psbt) = sweep.psbt else {
         let mut notices = vec![(Tone::Plain, "There is no coin to take now.".to_owned())];
         notices.extend(warnings.into_iter().map(|text| (Tone::Warn, text)));

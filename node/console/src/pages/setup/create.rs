@@ -1,12 +1,12 @@
 //! The form that creates a wallet: its name, its members and any fallback key.
 
+use keyless_api::members::Cosigner;
 use maud::{Markup, html};
 use serde_json::{Value, json};
 
 use crate::form::Form;
 use crate::node::{CallError, CallResult};
 use crate::page::Page;
-use crate::results::quorum::Cosigner;
 use crate::results::wallet::Loaded;
 use crate::view::member::Name;
 
