@@ -139,9 +139,7 @@ pub(super) fn info(wallet: &dyn WalletHandle) -> Result<PolicyInfo> {
         })
     });
     let worth = (0..info.members).map_while(|compromised| {
-        let (numerator, denominator) = limit_ratio(info.members, info.threshold, compromised)?;
-        // It is an upper bound, so it is never rounded down.
-        let factor = Decimal((numerator * 1_000).div_ceil(denominator).into());
+        let factor = rounded_up(limit_ratio(info.members, info.threshold, compromised)?);
         Some(LimitWorth { compromised: compromised.into(), factor })
     });
     Ok(PolicyInfo {
@@ -152,6 +150,11 @@ pub(super) fn info(wallet: &dyn WalletHandle) -> Result<PolicyInfo> {
         policy: in_force.map(|in_force| write(&in_force, &peerid_of)),
         warnings: Vec::new(),
     })
+}
+
+/// A fraction with at most three decimals. It is an upper bound, so it is never rounded down.
+fn rounded_up((numerator, denominator): (u32, u32)) -> Decimal<false> {
+    Decimal((numerator * 1_000).div_ceil(denominator).into())
 }
 
 /// Every limit with its use: those at the top level, then those of the rules.
@@ -472,7 +475,7 @@ mod tests {
         ] {
             let full = parse(text).unwrap().derive().unwrap();
             assert_eq!(full.restrictions.cross_scheme, expected, "{text}");
-            assert_eq!(write(&full, &ToString::to_string).member("cross_scheme").as_bool(), shown);
+            assert_eq!(write(&full, &ToString::to_string).cross_scheme, shown);
         }
         assert_eq!(parse(r#"{"cross_scheme":"false"}"#).err().unwrap().code, crate::code::RPC_TYPE_ERROR);
     }
@@ -482,7 +485,7 @@ mod tests {
         let shown = |seconds: &str| {
             let document = Value::obj().with("loosening_delay", Value::parse(seconds).unwrap());
             let draft = read(&document, Network::Regtest, &|_| Ok(MemberId([0; 32]))).ok()?;
-            Some(write(&draft.full, &ToString::to_string).member("loosening_delay").as_i64())
+            Some(write(&draft.full, &ToString::to_string).loosening_delay)
         };
         assert_eq!(["0", "null", "2592000"].map(shown), [Some(None), Some(None), Some(Some(2_592_000))]);
         assert_eq!(["-1", "2592001", "1.5", "true"].map(shown), [None; 4]);
@@ -490,7 +493,10 @@ mod tests {
 
     #[test]
     fn the_worth_of_a_limit_is_never_rounded_down() {
-        assert_eq!([(3, 2), (4, 3), (10, 1)].map(|ratio| rounded_up(ratio).compact()), ["1.5", "1.334", "10"]);
+        assert_eq!(
+            [(3, 2), (4, 3), (10, 1)].map(|ratio| Value::of(&rounded_up(ratio)).compact()),
+            ["1.5", "1.334", "10"]
+        );
     }
 
     #[test]

@@ -282,8 +282,7 @@ mod tests {
     fn a_node_with_a_gap_says_that_it_can_miss_a_repeated_payment() {
         for has_gap in [false, true] {
             let found = OutsideLedger { requests: Vec::new(), has_gap }.incomplete_history();
-            let kind = found.as_ref().and_then(|found| found.member("type").as_str());
-            assert_eq!(kind, has_gap.then_some("incomplete_history"));
+            assert_eq!(found.map(|found| found.kind), has_gap.then_some(Unusual::IncompleteHistory));
         }
     }
 }
