@@ -4,9 +4,11 @@ mod admit;
 mod describe;
 mod replaced;
 
+use keyless_api::approvals::{Answered, Request};
+
 use super::format::now;
 use super::members::Members;
-use super::node::{Node, is_locked, is_set, items, text};
+use super::node::{Node, decode, is_locked};
 use super::terminal::{StatusLine, confirm_or_skip, say};
 use super::{CliError, Outcome};
 use crate::json::Value;
@@ -37,13 +39,12 @@ enum Answer {
 }
 
 /// Shows one row of `listpendingapprovals`, asks, and passes the answer to the node.
-fn answer(node: &Node<'_>, request: &Value) -> Result<Answer, CliError> {
-    let reviewed = if request.member("txid").is_null() {
-        Value::Null
-    } else {
-        node.call("listpendingapprovals", Value::arr([true]))?
+fn answer(node: &Node<'_>, request: &Request) -> Result<Answer, CliError> {
+    let reviewed: Vec<Request> = match request.txid {
+        Some(_) => decode("listpendingapprovals", &node.call("listpendingapprovals", Value::arr([true]))?)?,
+        None => Vec::new(),
     };
-    let request = items(&reviewed).iter().find(|row| text(row, "id") == text(request, "id")).unwrap_or(request);
+    let request = reviewed.iter().find(|row| row.id == request.id).unwrap_or(request);
     say("");
     describe::lines(request, &Members::load(node)?, now()).iter().for_each(|line| say(line));
     let (method, answer, report) = match confirm_or_skip("Approve?")? {
@@ -51,8 +52,10 @@ fn answer(node: &Node<'_>, request: &Value) -> Result<Answer, CliError> {
         Some(false) => ("rejectsigning", Answer::Rejected, "Rejected."),
         None => return Ok(Answer::Postponed),
     };
-    let Some(result) = node.submit(method, Value::arr([text(request, "id")]))? else { return Ok(Answer::Failed) };
-    if is_set(&result, "asked_again") {
+    let Some(result) = node.submit_own::<Answered>(method, Value::arr([&request.id]))? else {
+        return Ok(Answer::Failed);
+    };
+    if result.asked_again {
         return self::answer(node, request);
     }
     say(report);
@@ -67,11 +70,10 @@ pub fn answer_new(
     status: &mut StatusLine,
 ) -> Result<(), CliError> {
     for request in node.approvals()? {
-        let id = text(&request, "id").to_owned();
-        if kinds.contains(&text(&request, "kind")) && !asked.contains(&id) {
+        if kinds.contains(&request.kind.as_str()) && !asked.contains(&request.id) {
             status.clear();
             answer(node, &request)?;
-            asked.push(id);
+            asked.push(request.id);
         }
     }
     Ok(())
@@ -80,7 +82,7 @@ pub fn answer_new(
 /// Goes through the requests that are pending now. Returns whether the node took every answer.
 fn answer_all(node: &Node<'_>) -> Result<bool, CliError> {
     let mut requests = node.approvals()?;
-    requests.sort_by_key(|request| request.member("asked").as_i64());
+    requests.sort_by_key(|request| request.asked);
     if requests.is_empty() {
         say("No request is waiting for approval.");
         for wallet in locked_wallets(node)? {
@@ -92,17 +94,17 @@ fn answer_all(node: &Node<'_>) -> Result<bool, CliError> {
     let mut recorded = true;
     for request in &requests {
         // An earlier answer, here or on another member, may have settled it.
-        if node.approvals()?.iter().any(|pending| text(pending, "id") == text(request, "id")) {
+        if node.approvals()?.iter().any(|pending| pending.id == request.id) {
             recorded &= answer(node, request)? != Answer::Failed;
         }
     }
     Ok(recorded)
 }
 
-fn find(node: &Node<'_>, prefix: &str) -> Result<Value, CliError> {
+fn find(node: &Node<'_>, prefix: &str) -> Result<Request, CliError> {
     let mut found = node.approvals()?;
-    found.retain(|request| text(request, "id").starts_with(&prefix.to_lowercase()));
-    found.dedup_by(|a, b| text(a, "id") == text(b, "id"));
+    found.retain(|request| request.id.starts_with(&prefix.to_lowercase()));
+    found.dedup_by(|a, b| a.id == b.id);
     let problem = match found.as_slice() {
         [request] => return Ok(request.clone()),
         [] => "No pending request has an ID that starts",

@@ -1,7 +1,10 @@
 //! The steps that make a member ready for real use, and which of them are done.
 
+use keyless_api::policy::PolicyInfo;
+use keyless_api::quorum::QuorumInfo;
+
 use super::CliError;
-use super::node::{Node, is_set};
+use super::node::Node;
 use crate::json::Value;
 
 #[derive(Debug, Clone, Copy)]
@@ -15,18 +18,19 @@ pub struct Checklist {
 
 impl Checklist {
     /// From the results of `getquoruminfo`, `getwalletinfo` and `getsigningpolicy`.
-    pub fn new(quorum: &Value, wallet: &Value, policy: &Value) -> Self {
-        let backup = !quorum.member("last_backup_epoch").is_null() && !is_set(quorum, "backup_outdated");
+    pub fn new(quorum: &QuorumInfo, wallet: &Value, policy: &PolicyInfo) -> Self {
+        let backup =
+            quorum.backup.as_ref().is_some_and(|state| state.last_backup_epoch.is_some() && !state.backup_outdated);
         Self {
-            policy: !policy.member("policy").is_null(),
+            policy: policy.policy.is_some(),
             passphrase: !wallet.member("unlocked_until").is_null(),
             backup,
-            backup_verified: backup && is_set(quorum, "backup_verified"),
+            backup_verified: backup && quorum.backup_verified,
         }
     }
 
     pub fn load(wallet: &Node<'_>) -> Result<Self, CliError> {
-        Ok(Self::new(&wallet.get("getquoruminfo")?, &wallet.get("getwalletinfo")?, &wallet.get("getsigningpolicy")?))
+        Ok(Self::new(&wallet.quorum()?, &wallet.get("getwalletinfo")?, &wallet.policy()?))
     }
 
     fn steps(self) -> [(bool, &'static str); 5] {

@@ -2,36 +2,33 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use crate::json::Value;
+use bitcoin::{Amount, Denomination};
 
 /// The Unix time.
-pub fn now() -> i64 {
-    let seconds = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
-    i64::try_from(seconds).unwrap_or(i64::MAX)
+pub fn now() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs())
 }
 
-pub fn duration(seconds: i64) -> String {
+pub fn duration(seconds: u64) -> String {
     match seconds {
-        ..=119 => format!("{} s", seconds.max(0)),
+        ..=119 => format!("{seconds} s"),
         120..=7_199 => format!("{} min", seconds / 60),
         7_200..=172_799 => format!("{} h", seconds / 3_600),
         _ => format!("{} days", seconds / 86_400),
     }
 }
 
-pub fn ago(seconds: i64) -> String {
+pub fn ago(seconds: u64) -> String {
     if seconds <= 1 { "now".to_owned() } else { format!("{} ago", duration(seconds)) }
 }
 
-/// `1.25 BTC` from the number `1.25000000`.
-pub fn btc(amount: &Value) -> String {
-    let digits = amount.val_str();
-    let digits = if digits.contains('.') { digits.trim_end_matches('0').trim_end_matches('.') } else { digits };
-    format!("{digits} BTC")
+/// `1.25 BTC`, without trailing zeros.
+pub fn btc(amount: Amount) -> String {
+    format!("{} BTC", amount.to_string_in(Denomination::Bitcoin))
 }
 
 /// `1 block`, `2 blocks`.
-pub fn count(number: i64, noun: &str) -> String {
+pub fn count(number: usize, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 

@@ -1,8 +1,9 @@
 //! How members are named on the terminal.
 
+use keyless_api::members::{Cosigner, OwnInfo};
+
 use super::CliError;
-use super::node::{Node, items, text};
-use crate::json::Value;
+use super::node::Node;
 
 /// The end of a peer ID tells it from the others as well as the whole does.
 const SHORT_ID: usize = 8;
@@ -12,32 +13,35 @@ const SHORT_FINGERPRINT: usize = 9;
 /// This node and its co-signers, as `getcosignerinfo` and `enumeratecosigners` describe them.
 #[derive(Default)]
 pub struct Members {
-    pub own: Value,
-    pub others: Vec<Value>,
+    pub own: OwnInfo,
+    pub others: Vec<Cosigner>,
 }
 
 impl Members {
     pub fn load(node: &Node<'_>) -> Result<Self, CliError> {
-        Ok(Self { own: node.get("getcosignerinfo")?, others: items(&node.get("enumeratecosigners")?).to_vec() })
+        Ok(Self { own: node.own()?, others: node.read("enumeratecosigners")? })
     }
 
-    pub fn other(&self, peer_id: &str) -> Option<&Value> {
-        self.others.iter().find(|peer| text(peer, "peerid") == peer_id)
+    pub fn other(&self, peer_id: &str) -> Option<&Cosigner> {
+        self.others.iter().find(|peer| peer.peerid == peer_id)
     }
 
     pub fn is_own(&self, peer_id: &str) -> bool {
-        text(&self.own, "peerid") == peer_id
+        self.own.peerid == peer_id
     }
 
-    fn find(&self, peer_id: &str) -> Option<&Value> {
-        if self.is_own(peer_id) { Some(&self.own) } else { self.other(peer_id) }
+    /// A member's name, if it has one, and its fingerprint.
+    fn find(&self, peer_id: &str) -> Option<(Option<&str>, &str)> {
+        if self.is_own(peer_id) {
+            return Some((self.own.name.as_deref(), &self.own.fingerprint));
+        }
+        self.other(peer_id).map(|peer| (peer.name.as_deref(), peer.fingerprint.as_str()))
     }
 
     /// The name with a short fingerprint, if the member has a name.
     pub fn named(&self, peer_id: &str) -> Option<String> {
-        let member = self.find(peer_id)?;
-        let fingerprint: String = text(member, "fingerprint").chars().take(SHORT_FINGERPRINT).collect();
-        Some(format!("{} ({fingerprint})", member.member("name").as_str()?))
+        let (name, fingerprint) = self.find(peer_id)?;
+        Some(format!("{} ({fingerprint:.SHORT_FINGERPRINT$})", name?))
     }
 
     /// The name, or else the end of the peer ID.
@@ -50,17 +54,17 @@ impl Members {
 
     /// All that identifies a member, for a decision whether to trust it.
     pub fn full(&self, peer_id: &str) -> String {
-        self.find(peer_id).map_or_else(|| peer_id.to_owned(), with_fingerprint)
+        let Some((name, fingerprint)) = self.find(peer_id) else { return peer_id.to_owned() };
+        with_fingerprint(name, peer_id, fingerprint)
     }
 
-    /// The short names of an array of peer IDs.
-    pub fn list(&self, peer_ids: &Value) -> String {
-        items(peer_ids).iter().map(|id| self.short(id.val_str())).collect::<Vec<_>>().join(", ")
+    /// The short names of these members.
+    pub fn list(&self, peer_ids: &[String]) -> String {
+        peer_ids.iter().map(|id| self.short(id)).collect::<Vec<_>>().join(", ")
     }
 }
 
 /// A member's name, or its peer ID, with its whole fingerprint.
-pub fn with_fingerprint(member: &Value) -> String {
-    let name = member.member("name").as_str().unwrap_or_else(|| text(member, "peerid"));
-    format!("{name}, fingerprint {}", text(member, "fingerprint"))
+pub fn with_fingerprint(name: Option<&str>, peer_id: &str, fingerprint: &str) -> String {
+    format!("{}, fingerprint {fingerprint}", name.unwrap_or(peer_id))
 }

@@ -2,6 +2,14 @@
 
 use std::time::Duration;
 
+use keyless_api::approvals::Request;
+use keyless_api::members::OwnInfo;
+use keyless_api::policy::PolicyInfo;
+use keyless_api::quorum::{QuorumInfo, Session};
+use keyless_api::shares::RemoteWallet;
+use serde::de::DeserializeOwned;
+use tss_wallet::text::escape_controls;
+
 use super::call::{Client, request};
 use super::options::Options;
 use super::terminal::say;
@@ -34,7 +42,7 @@ impl Refusal {
 
 impl From<Refusal> for CliError {
     fn from(refusal: Refusal) -> Self {
-        CliError::other(tss_wallet::text::escape_controls(refusal.message()))
+        CliError::other(escape_controls(refusal.message()))
     }
 }
 
@@ -71,42 +79,69 @@ impl<'a> Node<'a> {
         self.call(method, Value::Null)
     }
 
+    /// Calls one of Keyless's own methods without arguments.
+    pub fn read<T: DeserializeOwned>(&self, method: &str) -> Result<T, CliError> {
+        decode(method, &self.get(method)?)
+    }
+
+    pub fn own(&self) -> Result<OwnInfo, CliError> {
+        self.read("getcosignerinfo")
+    }
+
+    pub fn quorum(&self) -> Result<QuorumInfo, CliError> {
+        self.read("getquoruminfo")
+    }
+
+    pub fn policy(&self) -> Result<PolicyInfo, CliError> {
+        self.read("getsigningpolicy")
+    }
+
+    pub fn remote_wallets(&self) -> Result<Vec<RemoteWallet>, CliError> {
+        self.read("listremotewallets")
+    }
+
     /// Calls a method with the operator's input. Prints its warnings, or its error so that the operator can try again.
     pub fn submit(&self, method: &str, params: Value) -> Result<Option<Value>, CliError> {
         let result = self.attempt(method, params)?;
         match &result {
-            Ok(result) => say_warnings(result),
+            // Every method with warnings, Bitcoin Core's included, lists them under this key.
+            Ok(result) => say_warnings(items(result.member("warnings")).iter().map(Value::val_str)),
             Err(refusal) => say(&format!("Error: {}", refusal.message())),
         }
         Ok(result.ok())
     }
 
+    /// [`Self::submit`] for one of Keyless's own methods.
+    pub fn submit_own<T: DeserializeOwned>(&self, method: &str, params: Value) -> Result<Option<T>, CliError> {
+        self.submit(method, params)?.map(|result| decode(method, &result)).transpose()
+    }
+
     /// The rows of a list method. There are none if it needs a wallet that is not loaded.
-    fn rows(&self, method: &str, params: Value) -> Result<Vec<Value>, CliError> {
+    fn rows<T: DeserializeOwned>(&self, method: &str, params: Value) -> Result<Vec<T>, CliError> {
         let lacks_wallet = [code::RPC_WALLET_NOT_FOUND, code::RPC_WALLET_NOT_SPECIFIED];
         match self.attempt(method, params)? {
             Err(refusal) if lacks_wallet.into_iter().any(|code| refusal.has_code(code)) => Ok(Vec::new()),
-            result => Ok(items(&result?).to_vec()),
+            result => decode(method, &result?),
         }
     }
 
     /// The pending requests, which do not count as shown to the user. A node of 0.3.0 or earlier knows no `peek`.
-    pub fn approvals(&self) -> Result<Vec<Value>, CliError> {
+    pub fn approvals(&self) -> Result<Vec<Request>, CliError> {
         self.rows("listpendingapprovals", Value::arr([false, true]))
             .or_else(|_| self.rows("listpendingapprovals", Value::Null))
     }
 
-    pub fn sessions(&self) -> Result<Vec<Value>, CliError> {
+    pub fn sessions(&self) -> Result<Vec<Session>, CliError> {
         self.rows("listsigningsessions", Value::Null)
     }
 
     /// The loaded wallets that have a quorum, each with its `getquoruminfo`.
-    pub fn quorum_wallets(&self) -> Result<Vec<(Node<'a>, Value)>, CliError> {
+    pub fn quorum_wallets(&self) -> Result<Vec<(Node<'a>, QuorumInfo)>, CliError> {
         let mut wallets = Vec::new();
         for name in items(&self.for_wallet(None).get("listwallets")?) {
             let wallet = self.for_wallet(Some(name.val_str()));
             if let Ok(quorum) = wallet.attempt("getquoruminfo", Value::Null)? {
-                wallets.push((wallet, quorum));
+                wallets.push((wallet, decode("getquoruminfo", &quorum)?));
             }
         }
         Ok(wallets)
@@ -118,17 +153,23 @@ impl<'a> Node<'a> {
     }
 }
 
-pub fn say_warnings(result: &Value) {
-    items(result.member("warnings")).iter().for_each(|warning| say(&format!("Warning: {}", warning.val_str())));
+/// The result of one of Keyless's own methods as its type. Fields that an older node lacks get their defaults.
+pub fn decode<T: DeserializeOwned>(method: &str, result: &Value) -> Result<T, CliError> {
+    serde_json::from_str(&result.compact()).map_err(|error| {
+        CliError::other(escape_controls(&format!(
+            "Cannot read the result of {method}: {error}. The node may run a later release. Use the keyless-cli of \
+             that release."
+        )))
+    })
+}
+
+pub fn say_warnings(warnings: impl IntoIterator<Item = impl AsRef<str>>) {
+    warnings.into_iter().for_each(|warning| say(&format!("Warning: {}", warning.as_ref())));
 }
 
 /// The items of an array; none for any other value.
 pub fn items(value: &Value) -> &[Value] {
     value.as_arr().unwrap_or_default()
-}
-
-pub fn is_set(object: &Value, key: &str) -> bool {
-    object.member(key).as_bool() == Some(true)
 }
 
 pub fn text<'a>(object: &'a Value, key: &str) -> &'a str {

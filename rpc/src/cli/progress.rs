@@ -2,9 +2,12 @@
 
 use std::sync::mpsc::{RecvTimeoutError, channel};
 
+use keyless_api::approvals::ObstacleType;
+use keyless_api::quorum::Session;
+
 use super::format::{duration, now};
 use super::members::Members;
-use super::node::{Node, POLL, is_set, items, say_warnings, text};
+use super::node::{Node, POLL, items, say_warnings, text};
 use super::terminal::{StatusLine, has_status_line, say};
 use super::{CliError, Outcome};
 use crate::json::Value;
@@ -41,7 +44,7 @@ pub fn run(node: &Node<'_>, words: &[String]) -> Result<Outcome, CliError> {
     let node = node.for_wallet(node.options.wallet().as_deref());
     let has_wallets = node.attempt("listwallets", Value::Null)?.is_ok();
     let sessions = || if has_wallets { all_sessions(&node) } else { Ok(Vec::new()) };
-    let followed: Vec<Value> = sessions()?.into_iter().filter(is_open).collect();
+    let followed: Vec<Session> = sessions()?.into_iter().filter(is_open).collect();
     let mut line = StatusLine::default();
     while let Some(activity) = if has_wallets { activity(&node)? } else { sync(&node.get("getblockchaininfo")?) } {
         line.show(&activity);
@@ -49,12 +52,12 @@ pub fn run(node: &Node<'_>, words: &[String]) -> Result<Outcome, CliError> {
     }
     line.clear();
     let mut code = 0;
-    for session in sessions()?.iter().filter(|row| followed.iter().any(|open| text(open, "id") == text(row, "id"))) {
-        let outcome = [text(session, "error"), text(session, "txid")].into_iter().find(|text| !text.is_empty());
+    for session in sessions()?.iter().filter(|row| followed.iter().any(|open| open.id == row.id)) {
+        let outcome = [&session.error, &session.txid].into_iter().flatten().find(|text| !text.is_empty());
         let outcome = outcome.map(|text| format!(": {text}")).unwrap_or_default();
-        say(&format!("{} {}{outcome}", title(session), text(session, "state")));
-        say_warnings(session);
-        code |= u8::from(text(session, "state") == "failed");
+        say(&format!("{} {}{outcome}", title(session), session.state));
+        say_warnings(&session.warnings);
+        code |= u8::from(session.state == "failed");
     }
     say("Nothing is under way.");
     Ok(Outcome { text: String::new(), code })
@@ -68,11 +71,11 @@ fn wallets<'a>(node: &Node<'a>) -> Result<Vec<Node<'a>>, CliError> {
     Ok(items(&node.get("listwallets")?).iter().map(|name| node.for_wallet(Some(name.val_str()))).collect())
 }
 
-fn all_sessions(node: &Node<'_>) -> Result<Vec<Value>, CliError> {
+fn all_sessions(node: &Node<'_>) -> Result<Vec<Session>, CliError> {
     let mut sessions = node.for_wallet(None).sessions()?;
     for wallet in wallets(node)? {
         for session in wallet.sessions()? {
-            if !sessions.iter().any(|known| text(known, "id") == text(&session, "id")) {
+            if !sessions.iter().any(|known| known.id == session.id) {
                 sessions.push(session);
             }
         }
@@ -84,8 +87,7 @@ fn all_sessions(node: &Node<'_>) -> Result<Vec<Value>, CliError> {
 pub fn newest_session(node: &Node<'_>) -> Result<Option<String>, CliError> {
     let sessions = all_sessions(node)?;
     // A payment or change consists of the other sessions, which say more about it.
-    let rank =
-        |session: &&Value| (!matches!(text(session, "kind"), "payment" | "change"), session.member("started").as_i64());
+    let rank = |session: &&Session| (!matches!(session.kind.as_str(), "payment" | "change"), session.started);
     let newest = sessions.iter().filter(|session| is_open(session)).max_by_key(rank);
     newest.map(|session| Ok(session_progress(session, &Members::load(node)?))).transpose()
 }
@@ -104,12 +106,12 @@ pub fn activity(node: &Node<'_>) -> Result<Option<String>, CliError> {
 }
 
 /// Whether a session has not ended and is worth the operator's attention.
-fn is_open(session: &Value) -> bool {
-    !matches!(text(session, "state"), "done" | "failed") && !matches!(text(session, "kind"), "lease" | "probe")
+fn is_open(session: &Session) -> bool {
+    !matches!(session.state.as_str(), "done" | "failed") && !matches!(session.kind.as_str(), "lease" | "probe")
 }
 
-fn title(session: &Value) -> &'static str {
-    match text(session, "kind") {
+fn title(session: &Session) -> &'static str {
+    match session.kind.as_str() {
         "keygeneration" => "New wallet",
         "redeal" | "change" => "Change of shares",
         "message" => "Signature",
@@ -117,17 +119,18 @@ fn title(session: &Value) -> &'static str {
     }
 }
 
-fn session_progress(session: &Value, members: &Members) -> String {
-    let awaited = members.list(session.member("waiting_for"));
-    let state = match text(session, "state") {
-        "under way" if text(session, "kind") == "change" && !awaited.is_empty() => "waiting for approval",
+fn session_progress(session: &Session, members: &Members) -> String {
+    let awaited = members.list(&session.waiting_for);
+    let state = match session.state.as_str() {
+        "under way" if session.kind == "change" && !awaited.is_empty() => "waiting for approval",
         state => state,
     };
-    let age = duration(now() - session.member("started").as_i64().unwrap_or(0));
-    let obstacle = session.member("obstacle");
+    let age = duration(now().saturating_sub(session.started));
     // The line for an approval names the awaited members.
-    if !obstacle.is_null() && (text(obstacle, "type") != "approval" || awaited.is_empty()) {
-        return format!("{} ({age}): {}", title(session), text(obstacle, "message"));
+    if let Some(obstacle) = &session.obstacle
+        && (obstacle.kind != ObstacleType::Approval || awaited.is_empty())
+    {
+        return format!("{} ({age}): {}", title(session), obstacle.message);
     }
     let separator = if awaited.is_empty() { "" } else { ": " };
     format!("{} ({age}), {state}{separator}{awaited}", title(session))
@@ -137,14 +140,14 @@ fn session_progress(session: &Value, members: &Members) -> String {
 fn rescan(wallet: &Value) -> Option<String> {
     let scanning = wallet.member("scanning");
     let bar = bar(scanning.member("progress").as_f64()?);
-    Some(format!("Rescan {bar} after {}", duration(scanning.member("duration").as_i64()?)))
+    Some(format!("Rescan {bar} after {}", duration(text(scanning, "duration").parse().ok()?)))
 }
 
 /// The progress of the initial sync, from `getblockchaininfo`. A new or idle test chain stays in initial block download
 /// with nothing to fetch, which does not count.
 pub fn sync(chain: &Value) -> Option<String> {
     let (blocks, headers) = (chain.member("blocks").as_i64()?, chain.member("headers").as_i64()?);
-    if !is_set(chain, "initialblockdownload") {
+    if chain.member("initialblockdownload").as_bool() != Some(true) {
         return None;
     }
     if blocks < headers {

@@ -4,12 +4,14 @@ mod advice;
 mod report;
 mod view;
 
+use keyless_api::policy::Policy;
+use keyless_api::quorum::QuorumInfo;
 use tss_wallet::text::escape_controls;
 
 use super::checklist::Checklist;
 use super::format::{count, now, shell_word};
-use super::members::{Members, with_fingerprint};
-use super::node::{Node, is_set, items, text};
+use super::members::Members;
+use super::node::{Node, decode, items, text};
 use super::{CliError, Outcome, progress};
 use crate::json::Value;
 use view::View;
@@ -20,7 +22,7 @@ pub fn run(node: &Node<'_>, words: &[String]) -> Result<Outcome, CliError> {
     }
     let chosen = node.for_wallet(node.options.wallet().as_deref());
     let wallets = match chosen.attempt("getquoruminfo", Value::Null)? {
-        Ok(quorum) => vec![(chosen, quorum)],
+        Ok(quorum) => vec![(chosen, decode("getquoruminfo", &quorum)?)],
         Err(refusal) if chosen.wallet.is_some() || node.attempt("listwallets", Value::Null)?.is_err() => {
             return Ok(refusal.outcome());
         }
@@ -42,26 +44,27 @@ fn joined(lines: &[String]) -> String {
     lines.iter().map(|line| escape_controls(line)).collect::<Vec<_>>().join("\n")
 }
 
-fn pending_count(node: &Node<'_>) -> Result<i64, CliError> {
-    Ok(i64::try_from(node.approvals()?.len()).unwrap_or(i64::MAX))
-}
-
-fn wallet_lines(wallet: &Node<'_>, quorum: &Value, members: &Members, chain: &Value) -> Result<Vec<String>, CliError> {
+fn wallet_lines(
+    wallet: &Node<'_>,
+    quorum: &QuorumInfo,
+    members: &Members,
+    chain: &Value,
+) -> Result<Vec<String>, CliError> {
     let info = wallet.get("getwalletinfo")?;
-    let policy = wallet.get("getsigningpolicy")?;
+    let policy = wallet.policy()?;
     let checklist = Checklist::new(quorum, &info, &policy);
     let mut sessions = wallet.sessions()?;
-    sessions.retain(|session| !matches!(text(session, "state"), "done" | "failed"));
+    sessions.retain(|session| !matches!(session.state.as_str(), "done" | "failed"));
     let view = View {
         quorum,
         members,
         sessions: &sessions,
         scanning: info.member("scanning"),
-        approvals: pending_count(wallet)?,
-        checklist: (!is_set(quorum, "devquorum")).then_some(checklist),
-        advises_on_cross_scheme: advises_on_cross_scheme(policy.member("policy"), text(chain, "chain")),
+        approvals: wallet.approvals()?.len(),
+        checklist: (!quorum.devquorum).then_some(checklist),
+        advises_on_cross_scheme: advises_on_cross_scheme(policy.policy.as_ref(), text(chain, "chain")),
         sync: progress::sync(chain),
-        height: chain.member("blocks").as_i64().unwrap_or(0),
+        height: text(chain, "blocks").parse().unwrap_or(0),
         now: now(),
     };
     let option = wallet.wallet.as_ref().filter(|_| wallet.options.wallet().is_none());
@@ -70,25 +73,27 @@ fn wallet_lines(wallet: &Node<'_>, quorum: &Value, members: &Members, chain: &Va
 }
 
 /// Whether a policy allows `cross_scheme` on a chain where that matters. A policy without the field allows it.
-fn advises_on_cross_scheme(policy: &Value, chain: &str) -> bool {
-    chain != "regtest" && !policy.is_null() && policy.member("cross_scheme").as_bool() != Some(false)
+fn advises_on_cross_scheme(policy: Option<&Policy>, chain: &str) -> bool {
+    chain != "regtest" && policy.is_some_and(|policy| policy.cross_scheme != Some(false))
 }
 
 fn without_wallet(node: &Node<'_>, members: &Members, chain: &Value) -> Result<Vec<String>, CliError> {
     let mut lines = vec![
         "No wallet with a quorum is loaded.".to_owned(),
-        format!("This node is {}, at block {}.", with_fingerprint(&members.own), text(chain, "blocks")),
+        format!("This node is {}, at block {}.", members.full(&members.own.peerid), text(chain, "blocks")),
     ];
-    if is_set(&members.own, "listening") {
-        lines.push(format!("Setup code: {}", text(&members.own, "setupcode")));
+    if members.own.listening {
+        lines.push(format!("Setup code: {}", members.own.setupcode));
     }
     lines.push(format!("Co-signers:{}", if members.others.is_empty() { " none" } else { "" }));
-    lines.extend(members.others.iter().map(|peer| {
-        format!("  {:<8} {}", if is_set(peer, "online") { "online" } else { "offline" }, with_fingerprint(peer))
-    }));
+    lines.extend(
+        members.others.iter().map(|peer| {
+            format!("  {:<8} {}", if peer.online { "online" } else { "offline" }, members.full(&peer.peerid))
+        }),
+    );
     lines.extend(progress::activity(node)?);
     lines.push("Next:".to_owned());
-    let approvals = pending_count(node)?;
+    let approvals = node.approvals()?.len();
     if approvals > 0 {
         lines.push(format!("  Answer {}: {}", count(approvals, "request"), node.command("-approve")));
     }
@@ -99,8 +104,8 @@ fn without_wallet(node: &Node<'_>, members: &Members, chain: &Value) -> Result<V
             lines.push(format!("  Load a wallet: {}", node.command(&words)));
         }
     }
-    let purpose = match items(&node.get("listremotewallets")?).first() {
-        Some(lost) => format!("Recover this member's share of wallet \"{}\"", text(lost, "wallet")),
+    let purpose = match node.remote_wallets()?.first() {
+        Some(lost) => format!("Recover this member's share of wallet \"{}\"", lost.wallet),
         None => "Create, join or recover a wallet".to_owned(),
     };
     lines.push(format!("  {purpose}: {}", node.command("-setup")));

@@ -12,7 +12,7 @@ mod recover;
 use super::checklist::Checklist;
 use super::format::shell_word;
 use super::members::Members;
-use super::node::{Node, is_locked, is_set, items, text};
+use super::node::{Node, is_locked};
 use super::terminal::{choose, confirm, heading, say};
 use super::{CliError, Outcome, passphrase, progress};
 use crate::json::Value;
@@ -38,11 +38,7 @@ pub fn run(node: &Node<'_>, words: &[String]) -> Result<Outcome, CliError> {
     if !words.is_empty() {
         return Err(CliError::other("-setup takes no arguments"));
     }
-    let network = node.get("getcosignerinfo")?;
-    say(&format!(
-        "Keyless set-up on {}. You can stop with Ctrl-C; this command then resumes.",
-        text(&network, "network")
-    ));
+    say(&format!("Keyless set-up on {}. You can stop with Ctrl-C; this command then resumes.", node.own()?.network));
     let name = match existing_wallet(node)? {
         Some(name) => Some(name),
         None => obtain_share(node)?,
@@ -56,7 +52,7 @@ pub fn run(node: &Node<'_>, words: &[String]) -> Result<Outcome, CliError> {
 /// The loaded wallets that belong to a quorum of nodes. With `-rpcwallet`, only that one counts.
 fn member_wallets(node: &Node<'_>) -> Result<Vec<String>, CliError> {
     let wanted = node.options.wallet();
-    let wallets = node.quorum_wallets()?.into_iter().filter(|(_, quorum)| !is_set(quorum, "devquorum"));
+    let wallets = node.quorum_wallets()?.into_iter().filter(|(_, quorum)| !quorum.devquorum);
     let names = wallets.filter_map(|(wallet, _)| wallet.wallet);
     Ok(names.filter(|name| wanted.as_ref().is_none_or(|wanted| wanted == name)).collect())
 }
@@ -76,9 +72,7 @@ fn obtain_share(node: &Node<'_>) -> Result<Option<String>, CliError> {
         return Ok(Some(name));
     }
     heading("What do you want to do?");
-    let lost = node.get("listremotewallets")?;
-    let lost = items(&lost).first().map(|wallet| text(wallet, "wallet"));
-    let goal = match lost {
+    let goal = match node.remote_wallets()?.first().map(|lost| &lost.wallet) {
         Some(name)
             if confirm(&format!(
                 "The others report this node as a member of wallet \"{name}\". Recover its share?"
@@ -108,15 +102,15 @@ fn obtain_share(node: &Node<'_>) -> Result<Option<String>, CliError> {
 
 /// The steps that every member takes for its own share.
 fn protect(wallet: &Node<'_>) -> Result<(), CliError> {
-    if is_set(&wallet.get("getquoruminfo")?, "removed") {
+    if wallet.quorum()?.removed {
         return Err(CliError::other(format!("The quorum goes on without this member. {}", erase_hint(wallet, ""))));
     }
-    let policy = wallet.get("getsigningpolicy")?;
+    let policy = wallet.policy()?;
     // Setting a policy is the first step after the comparison, so it also records that.
-    if policy.member("version").as_i64() == Some(0) {
+    if policy.version == 0 {
         compare_fingerprint(wallet)?;
         // Only regtest has a policy before one is set.
-        policy::choose_template(wallet, !policy.member("policy").is_null())?;
+        policy::choose_template(wallet, policy.policy.is_some())?;
     }
     let mut known_passphrase = None;
     if !Checklist::load(wallet)?.passphrase {
@@ -126,7 +120,7 @@ fn protect(wallet: &Node<'_>) -> Result<(), CliError> {
         heading("Unlock the share");
         known_passphrase = passphrase::unlock(wallet)?;
     }
-    if is_set(&wallet.get("getquoruminfo")?, "behind") {
+    if wallet.quorum()?.behind {
         recover::catch_up(wallet)?;
     }
     let checklist = Checklist::load(wallet)?;
@@ -138,18 +132,12 @@ fn protect(wallet: &Node<'_>) -> Result<(), CliError> {
 }
 
 fn compare_fingerprint(wallet: &Node<'_>) -> Result<(), CliError> {
-    let (quorum, members) = (wallet.get("getquoruminfo")?, Members::load(wallet)?);
+    let (quorum, members) = (wallet.quorum()?, Members::load(wallet)?);
     heading("Compare the wallet's fingerprint");
-    say(&format!(
-        "Wallet \"{}\": any {} of these members can sign.",
-        text(&quorum, "wallet"),
-        text(&quorum, "threshold")
-    ));
-    items(quorum.member("members"))
-        .iter()
-        .for_each(|member| say(&format!("  {}", members.full(text(member, "peerid")))));
-    fallback::show(quorum.member("fallback"));
-    say(&format!("Wallet fingerprint: {}", text(&quorum, "fingerprint")));
+    say(&format!("Wallet \"{}\": any {} of these members can sign.", quorum.wallet, quorum.threshold));
+    quorum.members.iter().for_each(|member| say(&format!("  {}", members.full(&member.peerid))));
+    fallback::show(quorum.fallback.as_ref());
+    say(&format!("Wallet fingerprint: {}", quorum.fingerprint));
     say("The other operators see it at this step, or in -quorum. Compare it in person or by voice.");
     if confirm("Do they see the same wallet fingerprint?")? {
         return Ok(());

@@ -1,8 +1,11 @@
 //! `-approve <setup code>`: admits a new machine as the replacement of a lost member, or as a further member.
 
+use keyless_api::approvals::Request;
+use keyless_api::members::SetupCode;
+
 use super::{Answer, answer, locked_wallets};
 use crate::cli::members::{Members, with_fingerprint};
-use crate::cli::node::{Node, POLL, is_set, items, text};
+use crate::cli::node::{Node, POLL, decode};
 use crate::cli::terminal::{StatusLine, choose, say};
 use crate::cli::{CliError, passphrase};
 use crate::json::Value;
@@ -11,8 +14,8 @@ use crate::recovery_line::Recovery;
 /// Lets the machine connect, waits for the request that makes it a member, and asks about that. Returns whether the
 /// node took the answer.
 pub fn run(node: &Node<'_>, code: &str) -> Result<bool, CliError> {
-    let newcomer = node.call("decodesetupcode", Value::arr([code]))?;
-    let peer_id = text(&newcomer, "peerid");
+    let newcomer: SetupCode = decode("decodesetupcode", &node.call("decodesetupcode", Value::arr([code]))?)?;
+    let peer_id = newcomer.peerid.as_str();
     let members = Members::load(node)?;
     let recovery = recovery(node, &members, &newcomer)?;
     for wallet in locked_wallets(node)? {
@@ -20,11 +23,12 @@ pub fn run(node: &Node<'_>, code: &str) -> Result<bool, CliError> {
     }
     // A machine that replaces a lost one may have that member's name.
     node.call("addcosigner", vec![code.into(), Value::from(true)].into())?;
-    say(&format!("The new machine is {}. It may now connect.", with_fingerprint(&newcomer)));
+    let machine = with_fingerprint(newcomer.name.as_deref(), peer_id, &newcomer.fingerprint);
+    say(&format!("The new machine is {machine}. It may now connect."));
     say("Send this line to its operator, to paste into -setup:");
-    let own_code = text(&members.own, "setupcode");
+    let own_code = &members.own.setupcode;
     let line = recovery.as_ref().map_or_else(|| own_code.to_owned(), |recovery| recovery.line(own_code));
-    for line in ["", &format!("  {line}"), "", &format!("You are {}.", with_fingerprint(&members.own))] {
+    for line in ["", &format!("  {line}"), "", &format!("You are {}.", members.full(&members.own.peerid))] {
         say(line);
     }
     if let Some(recovery) = &recovery {
@@ -47,26 +51,25 @@ pub fn run(node: &Node<'_>, code: &str) -> Result<bool, CliError> {
 }
 
 /// The place that the newcomer can take: that of an offline member, preferably one of the same name.
-fn recovery(node: &Node<'_>, members: &Members, newcomer: &Value) -> Result<Option<Recovery>, CliError> {
-    let name_of = |member: &Value| member.member("name").as_str().map(str::to_lowercase);
+fn recovery(node: &Node<'_>, members: &Members, newcomer: &SetupCode) -> Result<Option<Recovery>, CliError> {
+    let name = newcomer.name.as_deref().map(str::to_lowercase);
     let (mut offline, mut namesakes) = (Vec::new(), Vec::new());
     for (wallet, quorum) in node.quorum_wallets()? {
         if node.wallet.is_some() && node.wallet != wallet.wallet {
             continue;
         }
-        let roster = items(quorum.member("members"));
-        if roster.iter().any(|member| text(member, "peerid") == text(newcomer, "peerid")) {
+        if quorum.members.iter().any(|member| member.peerid == newcomer.peerid) {
             continue;
         }
         // A stolen machine may still be online, but then it is suspended.
-        for member in roster.iter().filter(|member| !is_set(member, "online") || is_set(member, "suspended")) {
+        for member in quorum.members.iter().filter(|member| !member.online || member.suspended) {
             let recovery = Recovery {
-                wallet: text(&quorum, "wallet").to_owned(),
-                fingerprint: text(&quorum, "fingerprint").to_owned(),
-                lost: text(member, "peerid").to_owned(),
+                wallet: quorum.wallet.clone(),
+                fingerprint: quorum.fingerprint.clone(),
+                lost: member.peerid.clone(),
             };
             let entry = (format!("{} in wallet \"{}\"", members.short(&recovery.lost), recovery.wallet), recovery);
-            let is_namesake = name_of(member).is_some() && name_of(member) == name_of(newcomer);
+            let is_namesake = name.is_some() && member.name.as_deref().map(str::to_lowercase) == name;
             if is_namesake { &mut namesakes } else { &mut offline }.push(entry);
         }
     }
@@ -77,11 +80,9 @@ fn recovery(node: &Node<'_>, members: &Members, newcomer: &Value) -> Result<Opti
     Ok(Some(choose("Whose place does the new machine take?", &places)?.clone()))
 }
 
-fn wait_for_request(node: &Node<'_>, peer_id: &str) -> Result<Value, CliError> {
-    let concerns = |request: &Value| {
-        text(request, "coordinator") == peer_id
-            || items(request.member("joins")).iter().any(|id| id.val_str() == peer_id)
-    };
+fn wait_for_request(node: &Node<'_>, peer_id: &str) -> Result<Request, CliError> {
+    let concerns =
+        |request: &Request| request.coordinator == peer_id || request.joins.iter().flatten().any(|id| id == peer_id);
     let mut status = StatusLine::default();
     status.show("Waiting for the request that adds the new machine. Ctrl-C stops waiting.");
     loop {

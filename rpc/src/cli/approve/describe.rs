@@ -1,48 +1,43 @@
 //! A pending request in plain words.
 
+use keyless_api::approvals::{EarlierAnswer, ObstacleType, Request, Sighash};
+use keyless_api::books::Label;
+use keyless_api::payments::{Payment, Unusual};
+
 use crate::cli::format::{ago, btc, count, duration};
 use crate::cli::members::Members;
-use crate::cli::node::{items, text};
-use crate::json::Value;
 
 const SHORT_REQUEST_ID: usize = 8;
 
 /// The lines that describe a row of `listpendingapprovals`.
-pub fn lines(request: &Value, members: &Members, now: i64) -> Vec<String> {
-    let id: String = text(request, "id").chars().take(SHORT_REQUEST_ID).collect();
-    let wallet = request.member("wallet").as_str().map(|name| format!(" for wallet \"{name}\"")).unwrap_or_default();
-    let coordinator = text(request, "coordinator");
+pub fn lines(request: &Request, members: &Members, now: u64) -> Vec<String> {
+    let Request { id, coordinator, .. } = request;
+    let wallet = request.wallet.as_ref().map(|name| format!(" for wallet \"{name}\"")).unwrap_or_default();
     let asker = if members.is_own(coordinator) { "This member".to_owned() } else { members.short(coordinator) };
-    let asker = asker + &user(request);
-    let (wish, mut facts) = if !request.member("txid").is_null() {
-        ("make a payment", payment(request, members))
-    } else if text(request, "kind") == "message" {
-        (
-            "sign a message",
-            vec![
-                ("Message", format!("\"{}\"", text(request, "message"))),
-                ("Address", text(request, "address").to_owned()),
-            ],
-        )
+    let asker = asker + &user(request.user.as_deref());
+    let (wish, mut facts) = if let Some(txid) = &request.txid {
+        ("make a payment", payment(request, txid, members))
+    } else if request.kind == "message" {
+        let message = format!("\"{}\"", request.message.as_deref().unwrap_or_default());
+        ("sign a message", vec![("Message", message), ("Address", request.address.clone().unwrap_or_default())])
     } else {
-        (wish(text(request, "kind")), change(request, members))
+        (wish(&request.kind), change(request, members))
     };
-    facts.push(("Agreed", members.list(request.member("agreed"))));
+    facts.push(("Agreed", members.list(&request.agreed)));
     // Only signatures are asked about because of the operator's own policy.
-    if matches!(text(request, "kind"), "transaction" | "message") {
-        facts.push(("Rule", text(request, "rule").to_owned()));
+    if matches!(request.kind.as_str(), "transaction" | "message") {
+        facts.push(("Rule", request.rule.clone()));
     }
-    let time = |key: &str| request.member(key).as_i64().unwrap_or(now);
-    facts.push(("Asked", format!("{}; expires in {}", ago(now - time("asked")), duration(time("expires") - now))));
+    let (age, left) = (now.saturating_sub(request.asked), request.expires.saturating_sub(now));
+    facts.push(("Asked", format!("{}; expires in {}", ago(age), duration(left))));
     let facts = facts.into_iter().filter(|(_, value)| !value.is_empty());
     let facts = facts.map(|(label, value)| format!("  {:<11}{value}", format!("{label}:")));
-    [format!("Request {id}{wallet}: {asker} asks to {wish}.")].into_iter().chain(facts).collect()
+    [format!("Request {id:.SHORT_REQUEST_ID$}{wallet}: {asker} asks to {wish}.")].into_iter().chain(facts).collect()
 }
 
 /// The user who asked or answered. The user of the cookie file is nobody in particular.
-fn user(row: &Value) -> String {
-    let name = row.member("user").as_str().filter(|name| *name != "__cookie__");
-    name.map(|name| format!(" (user {})", name.escape_debug())).unwrap_or_default()
+fn user(name: Option<&str>) -> String {
+    name.filter(|name| *name != "__cookie__").map(|name| format!(" (user {})", name.escape_debug())).unwrap_or_default()
 }
 
 fn wish(kind: &str) -> &'static str {
@@ -59,91 +54,81 @@ fn wish(kind: &str) -> &'static str {
 }
 
 /// A recipient's label, who set it, and whether this operator has. Any member can label its own address "Supplier".
-fn label(label: &Value, members: &Members) -> String {
-    let Some(name) = label.member("text").as_str() else { return String::new() };
-    let author = label.member("author").as_str().filter(|author| !members.is_own(author));
+fn label(label: &Label, members: &Members) -> String {
+    let author = label.author.as_ref().filter(|author| !members.is_own(author));
     let author = author.map(|author| format!(", set by {}", members.short(author))).unwrap_or_default();
-    let status = if label.member("confirmed").as_bool() == Some(true) { "confirmed" } else { "NOT confirmed" };
-    format!("\"{}\"{author}; {status} on this member", name.escape_debug())
+    let status = if label.confirmed { "confirmed" } else { "NOT confirmed" };
+    format!("\"{}\"{author}; {status} on this member", label.text.escape_debug())
 }
 
-fn payment(request: &Value, members: &Members) -> Vec<(&'static str, String)> {
-    let paid = |payment: &Value| {
-        let script = || format!("the script {}", text(payment, "scriptPubKey"));
-        let recipient = payment.member("address").as_str().map_or_else(script, str::to_owned);
-        let amount = btc(payment.member("amount"));
-        let successor =
-            payment.member("successor").as_str().map(|name| format!(", of this wallet's successor {name:?}"));
-        let successor = successor.unwrap_or_default();
-        [("Pays", format!("{amount} to {recipient}{successor}")), ("Label", label(payment.member("label"), members))]
-    };
-    let mut facts: Vec<_> = items(request.member("payments")).iter().flat_map(paid).collect();
+fn payment(request: &Request, txid: &str, members: &Members) -> Vec<(&'static str, String)> {
+    let mut facts = Vec::new();
+    for Payment { output, successor, label: known_as } in &request.payments {
+        let recipient = output.address.clone().unwrap_or_else(|| format!("the script {}", output.script));
+        let successor = successor.as_ref().map(|name| format!(", of this wallet's successor {name:?}"));
+        facts.push(("Pays", format!("{} to {recipient}{}", btc(output.amount), successor.unwrap_or_default())));
+        facts.extend(known_as.iter().map(|known_as| ("Label", label(known_as, members))));
+    }
     if facts.is_empty() {
         facts.push(("Pays", "nobody; all outputs are this wallet's change".to_owned()));
     }
-    facts.extend(super::replaced::facts(request.member("replaces")));
-    facts.extend(items(request.member("earlier_answers")).iter().map(|answer| {
-        let (member, reason) = (members.short(text(answer, "member")), text(answer, "reason"));
+    facts.extend(request.replaces.iter().flat_map(super::replaced::facts));
+    facts.extend(request.earlier_answers.iter().map(|EarlierAnswer { answer, .. }| {
+        let (member, reason) = (members.short(&answer.member), answer.reason.as_deref().unwrap_or_default());
         ("WARNING", format!("{member} has rejected this payment before: \"{}\"", reason.escape_debug()))
     }));
-    let fee = request.member("fee");
-    facts.push(("Fee", if fee.is_null() { "UNKNOWN; it could be any amount".to_owned() } else { btc(fee) }));
-    facts.push(("Change", format!("{} back to this wallet", btc(request.member("change")))));
-    facts.extend(items(request.member("sighash")).iter().map(|input| {
-        let (index, kind) = (text(input, "input"), text(input, "type"));
-        ("WARNING", format!("input {index} is signed with {kind}, so the payment can be changed afterwards"))
+    facts.push(("Fee", request.fee.map_or_else(|| "UNKNOWN; it could be any amount".to_owned(), btc)));
+    facts.push(("Change", format!("{} back to this wallet", btc(request.change))));
+    facts.extend(request.sighash.iter().flatten().map(|Sighash { input, kind }| {
+        ("WARNING", format!("input {input} is signed with {kind}, so the payment can be changed afterwards"))
     }));
-    facts.push(("Txid", text(request, "txid").to_owned()));
+    facts.push(("Txid", txid.to_owned()));
     facts.extend(summary(request, members));
     facts
 }
 
 /// What decides the answer. It follows the recipients, so that it is still on the screen after a long list.
-fn summary(request: &Value, members: &Members) -> Vec<(&'static str, String)> {
+fn summary(request: &Request, members: &Members) -> Vec<(&'static str, String)> {
     let mut facts = Vec::new();
-    if let Some(total) = request.find("total") {
-        let recipients = count(items(request.member("payments")).len() as i64, "recipient");
-        let fee = if request.member("fee").is_null() { "WITHOUT the fee" } else { "fee included" };
-        facts.push(("Total", format!("{} for {recipients}, {fee}", btc(total))));
+    if let Some(total) = request.total {
+        let fee = if request.fee.is_none() { "WITHOUT the fee" } else { "fee included" };
+        facts.push(("Total", format!("{} for {}, {fee}", btc(total), count(request.payments.len(), "recipient"))));
     }
-    facts.extend(request.member("comment").as_str().map(|note| ("Note", format!("{note:?} (the payer's words)"))));
-    facts.extend(items(request.member("answers")).iter().map(|answer| {
-        let verdict =
-            answer.member("reason").as_str().map_or_else(|| "approved".to_owned(), |why| format!("REJECTED: {why:?}"));
-        ("Answered", format!("{}{} {verdict}", members.short(text(answer, "member")), user(answer)))
+    facts.extend(request.comment.iter().map(|note| ("Note", format!("{note:?} (the payer's words)"))));
+    facts.extend(request.answers.iter().map(|answer| {
+        let verdict = answer.reason.as_ref().map_or_else(|| "approved".to_owned(), |why| format!("REJECTED: {why:?}"));
+        ("Answered", format!("{}{} {verdict}", members.short(&answer.member), user(answer.user.as_deref())))
     }));
-    let obstacle = request.member("obstacle");
-    if text(obstacle, "type") != "approval" {
-        facts.push(("Obstacle", text(obstacle, "message").to_owned()));
-    }
-    for finding in items(request.member("unusual")) {
-        let label = if text(finding, "type") == "first_payment" { "Unusual" } else { "WARNING" };
-        facts.extend([(label, text(finding, "message").to_owned()), ("Paid in", text(finding, "txid").to_owned())]);
-        if let Some(other) = finding.find("request") {
-            let id: String = text(other, "id").chars().take(SHORT_REQUEST_ID).collect();
-            let asker = members.short(text(other, "coordinator"));
-            facts.push(("Waiting", format!("request {id}, asked by {asker}{}", user(other))));
+    let obstacle = request.obstacle.iter().filter(|obstacle| obstacle.kind != ObstacleType::Approval);
+    facts.extend(obstacle.map(|obstacle| ("Obstacle", obstacle.message.clone())));
+    for finding in request.unusual.iter().flatten() {
+        let label = if finding.kind == Unusual::FirstPayment { "Unusual" } else { "WARNING" };
+        facts.extend([(label, finding.message.clone()), ("Paid in", finding.txid.clone().unwrap_or_default())]);
+        if let Some(other) = &finding.request {
+            let asker = members.short(&other.coordinator) + &user(other.user.as_deref());
+            facts.push(("Waiting", format!("request {:.SHORT_REQUEST_ID$}, asked by {asker}", other.id)));
         }
-        for recipient in items(finding.member("recipients")) {
-            if let Some(known) = recipient.member("known_address").as_str() {
-                facts.extend([("New", text(recipient, "address").to_owned()), ("Known", known.to_owned())]);
+        for recipient in &finding.recipients {
+            if let Some(known) = &recipient.known_address {
+                facts.extend([("New", recipient.address.clone()), ("Known", known.clone())]);
             }
         }
     }
     facts
 }
 
-fn change(request: &Value, members: &Members) -> Vec<(&'static str, String)> {
+fn change(request: &Request, members: &Members) -> Vec<(&'static str, String)> {
     let mut facts = Vec::new();
-    for (label, key) in [("Joins", "joins"), ("Leaves", "leaves")] {
-        facts.extend(items(request.member(key)).iter().map(|id| (label, members.full(id.val_str()))));
+    for (label, peer_ids) in [("Joins", &request.joins), ("Leaves", &request.leaves)] {
+        facts.extend(peer_ids.iter().flatten().map(|id| (label, members.full(id))));
     }
-    if let Some(threshold) = request.member("threshold").as_i64() {
-        let before = request.member("old_threshold").as_i64().filter(|before| *before != threshold);
+    if let Some(threshold) = request.threshold {
+        let before = request.old_threshold.filter(|before| *before != threshold);
         let before = before.map(|before| format!(" (the threshold was {before})")).unwrap_or_default();
-        facts.push(("Quorum", format!("any {threshold} of {}{before}", members.list(request.member("members")))));
+        let names = members.list(request.members.as_deref().unwrap_or_default());
+        facts.push(("Quorum", format!("any {threshold} of {names}{before}")));
     }
-    facts.push(("Details", text(request, "message").to_owned()));
+    facts.push(("Details", request.message.clone().unwrap_or_default()));
     facts
 }
 
@@ -151,13 +136,36 @@ fn change(request: &Value, members: &Members) -> Vec<(&'static str, String)> {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
+    use crate::cli::node::decode;
+    use crate::json::Value;
 
     fn shown(request: &str) -> Vec<String> {
         let member = |id: &str, name: &str| {
             Value::obj().with("peerid", id).with("name", name).with("fingerprint", "0a1b 2c3d 4e5f 6a7b")
         };
-        let members = Members { own: member("A", "alice"), others: vec![member("B", "bob"), member("D", "dave")] };
-        lines(&Value::parse(request).unwrap(), &members, 1_000)
+        let own = decode("getcosignerinfo", &member("A", "alice")).unwrap();
+        let others = decode("enumeratecosigners", &Value::arr([member("B", "bob"), member("D", "dave")])).unwrap();
+        lines(
+            &decode("listpendingapprovals", &Value::parse(request).unwrap()).unwrap(),
+            &Members { own, others },
+            1_000,
+        )
+    }
+
+    #[test]
+    fn a_request_with_an_unreadable_part_is_an_error() {
+        for part in [r#""payments":[{"amount":"1"}]"#, r#""replaces":"ab""#, r#""earlier_answers":[{"reason":1}]"#] {
+            let request = Value::parse(&format!(r#"{{"id":"01","txid":"ff00",{part}}}"#)).unwrap();
+            let error = decode::<Request>("listpendingapprovals", &request).unwrap_err().to_string();
+            assert!(error.starts_with("Cannot read the result of listpendingapprovals: invalid type"), "{error}");
+        }
+    }
+
+    #[test]
+    fn amounts_keep_every_satoshi() {
+        let lines =
+            shown(r#"{"txid":"ff00","payments":[{"address":"x","amount":20999999.99999999}],"fee":0.00000001}"#);
+        assert_eq!(lines[1..3], ["  Pays:      20999999.99999999 BTC to x", "  Fee:       0.00000001 BTC"]);
     }
 
     #[test]

@@ -1,29 +1,24 @@
 //! Who is behind, and which command the operator should run next.
 
+use std::collections::BTreeSet;
+
+use keyless_api::members::Cosigner;
+use keyless_api::quorum::{HealthReason, Member, MemberState, Severity, Warning};
+
 use super::view::View;
 use crate::cli::format::{count, shell_word};
-use crate::cli::node::{is_set, items, text};
-use crate::json::Value;
-use crate::wallet::backend::WarningKind;
+use crate::wallet::backend::{self, WarningKind};
 
 /// The co-signer protocol version that introduced ECDSA V2. New and refreshed shares accept no other ECDSA mode.
-const ECDSA_V2_PROTOCOL: i64 = 15;
+const ECDSA_V2_PROTOCOL: u32 = 15;
 const RETIRE: &str = "retirewallet <successor>";
-/// The purpose and the command of the step that answers a warning.
-const WARNING_STEPS: [(WarningKind, &str, &str); 5] = [
-    (WarningKind::RetiredHasCoins, "Move the coins to the successor", "movecoins"),
-    (WarningKind::RetiredElsewhere, "If you agree with the move, retire the wallet here too", RETIRE),
-    (WarningKind::FallbackOpen, "Restart the fallback's delay", "renewcoins"),
-    (WarningKind::FallbackNear, "Restart the fallback's delay", "renewcoins"),
-    (WarningKind::FallbackUnexported, "Print the instructions for the fallback's holder", "exportfallback"),
-];
 
 /// Warns of each member whose release is too old to sign ECDSA with the current shares.
 pub fn taproot_only_members(view: &View<'_>) -> Vec<String> {
-    if view.quorum.member("allows_old_ecdsa").as_bool() != Some(false) {
+    if view.quorum.allows_old_ecdsa != Some(false) {
         return Vec::new();
     }
-    let protocol = |member: &Value| view.members.other(text(member, "peerid"))?.member("version").as_i64();
+    let protocol = |member: &Member| view.members.other(&member.peerid)?.version;
     let old = view.others().filter(|member| protocol(member).is_some_and(|version| version < ECDSA_V2_PROTOCOL));
     let advice = "runs an earlier release, which signs only taproot inputs with these shares. Upgrade Keyless there";
     old.map(|member| format!("Warning: {} {advice}", view.name(member))).collect()
@@ -32,58 +27,83 @@ pub fn taproot_only_members(view: &View<'_>) -> Vec<String> {
 /// Says whether this member or the others lag, in blocks and in epochs.
 pub fn who_is_behind(view: &View<'_>) -> Vec<String> {
     let mut lines = Vec::new();
-    let online = || view.others().filter(|member| is_set(member, "online"));
-    let blocks = |member: &Value| member.member("blocks").as_i64();
-    match online().max_by_key(|member| blocks(member)).filter(|best| blocks(best) > Some(view.height)) {
-        Some(best) => {
-            let lag = count(blocks(best).unwrap_or(0) - view.height, "block");
-            lines.push(format!("This member is behind: {} has {lag} more", view.name(best)));
+    let online = || view.others().filter(|member| member.online).filter_map(|member| Some((member, member.blocks?)));
+    let lag = |blocks: u32| count(blocks.abs_diff(view.height) as usize, "block");
+    match online().max_by_key(|(_, blocks)| *blocks).filter(|(_, blocks)| *blocks > view.height) {
+        Some((best, blocks)) => {
+            lines.push(format!("This member is behind: {} has {} more", view.name(best), lag(blocks)))
         }
-        None => lines.extend(online().filter_map(|member| {
-            let lag = blocks(member).map(|blocks| view.height - blocks).filter(|lag| *lag > 0)?;
-            Some(format!("{} is {} behind this member", view.name(member), count(lag, "block")))
-        })),
+        None => {
+            for (member, blocks) in online().filter(|(_, blocks)| *blocks < view.height) {
+                lines.push(format!("{} is {} behind this member", view.name(member), lag(blocks)));
+            }
+        }
     }
-    if is_set(view.quorum, "removed") {
+    if view.quorum.removed {
         lines.push("This member was removed: the quorum goes on without it".to_owned());
-    } else if is_set(view.quorum, "behind") {
+    } else if view.quorum.behind {
         lines.push("This member is behind: its share is out of date, and the others must deal it a new one".to_owned());
     } else {
-        let stale = view.others().filter(|member| text(member, "state") == "no_share");
+        let stale = view.others().filter(|member| member.state == Some(MemberState::NoShare));
         lines.extend(stale.map(|member| format!("{} is behind: it has no share of this epoch", view.name(member))));
     }
     lines
 }
 
-fn has_warning(view: &View<'_>, kind: WarningKind) -> bool {
-    items(view.quorum.member("warning_details")).iter().any(|warning| text(warning, "type") == kind.as_str())
+/// A node of 0.3.0 or earlier sends no summary, severity or step, so its warning gets the usual ones of its type.
+fn completed(warning: &Warning) -> Warning {
+    let kind = WarningKind::named(&warning.kind).filter(|_| warning.summary.is_empty());
+    let usual = kind.map(|kind| backend::Warning::new(kind, String::new()).shown());
+    usual.map_or_else(|| warning.clone(), |usual| Warning { members: warning.members.clone(), ..usual })
+}
+
+/// Whether a warning's step is already taken, or is given by the checklist or a health reason.
+fn is_redundant(view: &View<'_>, warning: &Warning) -> bool {
+    let method = warning.command.first();
+    let gives_it = |reason: &HealthReason| {
+        reason.next_step.is_some()
+            && (reason.kind == warning.kind || (method.is_some() && reason.command.first() == method))
+    };
+    match method.map(String::as_str) {
+        Some("retirewallet") => warning.severity == Severity::Critical && view.quorum.successor.is_some(),
+        Some("suspendcosigner") => {
+            !view.others().any(|other| !other.suspended && warning.members.contains(&other.peerid))
+        }
+        Some("backupwallet" | "verifysharebackup") => view.checklist.is_some_and(|done| !done.backup_verified),
+        _ => view.reasons().any(gives_it),
+    }
+}
+
+/// A word of a warning's command. A placeholder, such as `<file>`, is not quoted.
+fn word_or_placeholder(word: &str) -> String {
+    let name = word.strip_prefix('<').and_then(|rest| rest.strip_suffix('>'));
+    if name.is_some_and(|name| shell_word(name) == name) { word.to_owned() } else { shell_word(word) }
 }
 
 /// The next steps, most urgent first. `command` completes a command line for this node and wallet.
 pub fn next_steps(view: &View<'_>, command: &dyn Fn(&str) -> String) -> Vec<String> {
     let step = |purpose: &str, words: &str| format!("  {purpose}: {}", command(words));
-    let is_changing = view.sessions.iter().any(|session| text(session, "kind") == "change");
-    let of_verdict = view.reasons().iter().filter_map(|reason| {
-        let purpose = reason.member("next_step").as_str()?.trim_end_matches('.');
-        let words = Vec::from_iter(items(reason.member("command")).iter().map(|word| shell_word(word.val_str())));
-        match words.first().map(String::as_str) {
-            None => Some(format!("  {purpose}")),
-            Some("repairshare") if is_changing => None,
-            Some(_) => Some(step(purpose, &words.join(" "))),
-        }
-    });
-    if is_set(view.quorum, "removed") {
+    let is_changing = view.sessions.iter().any(|session| session.kind == "change");
+    let line = |purpose: &str, words: &[String], quote: fn(&str) -> String| {
+        let (purpose, words) = (purpose.trim_end_matches('.'), Vec::from_iter(words.iter().map(|word| quote(word))));
+        if words.is_empty() { format!("  {purpose}") } else { step(purpose, &words.join(" ")) }
+    };
+    let of_verdict = view
+        .reasons()
+        .filter(|reason| !is_changing || reason.command.first().is_none_or(|method| method != "repairshare"))
+        .filter_map(|reason| Some(line(reason.next_step.as_ref()?, &reason.command, shell_word)));
+    if view.quorum.removed {
         return of_verdict.take(1).collect();
     }
-    let mut steps = Vec::new();
-    if has_warning(view, WarningKind::DepartedMembers) && view.quorum.member("successor").is_null() {
-        steps.push(step("Create a wallet with the present members, and retire this one for it", RETIRE));
-    }
-    steps.extend(of_verdict);
-    steps.extend(
-        WARNING_STEPS.iter().filter(|(kind, ..)| has_warning(view, *kind)).map(|(_, why, words)| step(why, words)),
-    );
-    steps.dedup();
+    // Leaving a key that others can use comes before making its quorum sign.
+    let warnings = view.quorum.warning_details.iter().map(completed).filter(|warning| !is_redundant(view, warning));
+    let (first, rest): (Vec<_>, Vec<_>) = warnings.partition(|warning| {
+        warning.severity == Severity::Critical && warning.command.first().is_some_and(|method| method == "retirewallet")
+    });
+    let of_warning = |warning: &Warning| Some(line(warning.next_step.as_ref()?, &warning.command, word_or_placeholder));
+    let steps = first.iter().filter_map(of_warning).chain(of_verdict).chain(rest.iter().filter_map(of_warning));
+    let mut printed = BTreeSet::new();
+    let mut steps = Vec::from_iter(steps.filter(|step| printed.insert(step.clone())));
     if view.approvals > 0 {
         steps.push(step(&format!("Answer {}", count(view.approvals, "request")), "-approve"));
     }
@@ -92,13 +112,13 @@ pub fn next_steps(view: &View<'_>, command: &dyn Fn(&str) -> String) -> Vec<Stri
     } else if view.sync.is_some() {
         steps.push(step("Follow the sync", "-progress"));
     }
-    if is_set(view.quorum, "behind") {
+    if view.quorum.behind {
         return steps;
     }
     if view.checklist.is_some_and(|checklist| !checklist.is_done()) {
         steps.push(step("Finish the checklist", "-setup"));
     }
-    if is_set(view.quorum, "allows_old_ecdsa") && !is_changing {
+    if view.quorum.allows_old_ecdsa == Some(true) && !is_changing {
         let purpose = "Once every member is upgraded, online and unlocked (an absent one would lose its share), replace the \
                        shares, which still allow the old ECDSA protocol";
         steps.push(step(purpose, "refreshshares"));
@@ -109,12 +129,8 @@ pub fn next_steps(view: &View<'_>, command: &dyn Fn(&str) -> String) -> Vec<Stri
         let purpose = r#"Add "cross_scheme": false to the policy, to keep the taproot and ECDSA keys apart"#;
         steps.push(step(purpose, "setsigningpolicy <file>"));
     }
-    let is_former_member = |peer: &&Value| {
-        !is_set(peer, "online")
-            && items(peer.member("wallets")).is_empty()
-            && view.quorum.member("epoch").as_i64() > Some(0)
-    };
-    for id in view.members.others.iter().filter(is_former_member).map(|peer| text(peer, "peerid")) {
+    let is_former_member = |peer: &&Cosigner| !peer.online && peer.wallets.is_empty() && view.quorum.epoch > 0;
+    for id in view.members.others.iter().filter(is_former_member).map(|peer| &peer.peerid) {
         let purpose = format!("Forget {}, which is in no wallet", view.members.short(id));
         steps.push(step(&purpose, &format!("removecosigner {id}")));
     }

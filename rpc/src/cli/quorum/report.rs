@@ -1,31 +1,21 @@
 //! The state of one wallet's quorum as text.
 
+use keyless_api::members::Cosigner;
+use keyless_api::quorum::{BackupState, HealthState, Member, MemberState, QuorumInfo, Session};
+
 use super::advice;
 use super::view::View;
 use crate::cli::format::{ago, count};
-use crate::cli::node::{is_set, text};
-use crate::json::Value;
 
 impl View<'_> {
     /// `command` completes a command line for this node and wallet.
     pub fn lines(&self, command: &dyn Fn(&str) -> String) -> Vec<String> {
-        let members = self.quorum.member("members").as_arr().unwrap_or_default();
-        let threshold = self.quorum.member("threshold").as_i64().unwrap_or(0);
+        let QuorumInfo { wallet, epoch, threshold, fingerprint, members, .. } = self.quorum;
         let width =
             members.iter().map(|member| self.label(member).chars().count()).max().unwrap_or(0).max("member".len());
         let mut lines = vec![
-            format!(
-                "Wallet {}: {threshold} of {} members sign, {}",
-                self.quorum.member("wallet").val_str(),
-                members.len(),
-                self.verdict()
-            ),
-            format!(
-                "Epoch {}, fingerprint {}, this node at block {}",
-                self.quorum.member("epoch").val_str(),
-                self.quorum.member("fingerprint").val_str(),
-                self.height
-            ),
+            format!("Wallet {wallet}: {threshold} of {} members sign, {}", members.len(), self.verdict()),
+            format!("Epoch {epoch}, fingerprint {fingerprint}, this node at block {}", self.height),
             String::new(),
             format!(
                 "{:>3}  {:<width$}  {:<9} {:>9} {:>7} {:>8}  {:<13}  {:<8} {:>8}  seen",
@@ -34,28 +24,24 @@ impl View<'_> {
         ];
         lines.extend(members.iter().map(|member| self.member_line(member, width)));
         lines.push(String::new());
-        lines.extend(self.refuses().map(|why| format!("This node signs nothing: {why}")));
-        lines.extend(
-            members
-                .iter()
-                .filter(|member| !member.member("refuses").is_null() && state(member) != "ahead")
-                .map(|member| format!("{} signs nothing: {}", self.name(member), text(member, "refuses"))),
-        );
-        lines.extend(self.margin_line());
+        lines.extend(self.quorum.refuses.iter().map(|why| format!("This node signs nothing: {why}")));
+        for member in members.iter().filter(|member| member.state != Some(MemberState::Ahead)) {
+            lines.extend(member.refuses.iter().map(|why| format!("{} signs nothing: {why}", self.name(member))));
+        }
+        lines.extend(self.quorum.health.iter().map(|health| {
+            let (members, shares) = (count(health.can_lose, "more member"), count(health.spare_shares, "spare share"));
+            format!("Can lose {members} now; {shares}")
+        }));
         // The table and the warnings show the other reasons.
-        let reasons =
-            self.reasons().iter().filter(|reason| !matches!(text(reason, "type"), "member" | "rule_unmeetable"));
-        lines.extend(reasons.map(|reason| text(reason, "message").to_owned()));
+        let reasons = self.reasons().filter(|reason| !matches!(reason.kind.as_str(), "member" | "rule_unmeetable"));
+        lines.extend(reasons.map(|reason| reason.message.clone()));
         lines.extend(self.sync.clone());
         lines.extend(advice::who_is_behind(self));
-        lines.extend(self.missing_link_lines(members));
-        lines.extend(self.backup_line());
+        lines.extend(self.missing_link_lines());
+        lines.extend(self.quorum.backup.as_ref().and_then(backup_line));
         lines.extend(advice::taproot_only_members(self));
-        let warnings = self.quorum.member("warnings").as_arr().unwrap_or_default();
-        lines.extend(warnings.iter().map(|warning| format!("Warning: {}", warning.val_str())));
-        if let Some(checklist) =
-            self.checklist.filter(|checklist| !checklist.is_done() && !is_set(self.quorum, "removed"))
-        {
+        lines.extend(self.quorum.warnings.iter().map(|warning| format!("Warning: {warning}")));
+        if let Some(checklist) = self.checklist.filter(|checklist| !checklist.is_done() && !self.quorum.removed) {
             lines.push("Checklist:".to_owned());
             lines.extend(checklist.lines());
         }
@@ -72,141 +58,116 @@ impl View<'_> {
     }
 
     fn verdict(&self) -> String {
-        let health = self.quorum.member("health");
-        let words = match text(health, "state") {
-            "" => return "no verdict: the node runs an earlier release than this keyless-cli".to_owned(),
-            "can_sign" => "it can sign",
-            "limited" => "it cannot sign every payment",
-            "others_only" => "the others can sign, this node cannot",
-            "frozen" => "it is frozen",
-            "cannot_sign" if is_set(self.quorum, "behind") => "this node cannot sign with the others",
-            "cannot_sign" if health.member("ready").as_i64() < self.quorum.member("threshold").as_i64() => {
+        let Some(health) = &self.quorum.health else {
+            return "no verdict: the node runs an earlier release than this keyless-cli".to_owned();
+        };
+        let words = match health.state {
+            HealthState::CanSign => "it can sign",
+            HealthState::Limited => "it cannot sign every payment",
+            HealthState::OthersOnly => "the others can sign, this node cannot",
+            HealthState::Frozen => "it is frozen",
+            HealthState::CannotSign if self.quorum.behind => "this node cannot sign with the others",
+            HealthState::CannotSign if health.ready < usize::from(self.quorum.threshold) => {
                 "too few members are ready to sign"
             }
-            _ => text(health, "summary"),
+            HealthState::CannotSign => &health.summary,
         };
-        format!("{} ready: {words}", text(health, "ready"))
-    }
-
-    fn margin_line(&self) -> Option<String> {
-        let health = self.quorum.member("health");
-        let (members, shares) = (health.member("can_lose").as_i64()?, health.member("spare_shares").as_i64()?);
-        Some(format!("Can lose {} now; {}", count(members, "more member"), count(shares, "spare share")))
+        format!("{} ready: {words}", health.ready)
     }
 
     /// The member's name, or else its whole peer ID.
-    fn label(&self, member: &Value) -> String {
-        self.members.named(text(member, "peerid")).unwrap_or_else(|| text(member, "peerid").to_owned())
+    fn label(&self, member: &Member) -> String {
+        self.members.named(&member.peerid).unwrap_or_else(|| member.peerid.clone())
     }
 
     /// Pairs of other members without a link, and members that others reach but this node does not.
-    fn missing_link_lines(&self, members: &[Value]) -> Vec<String> {
-        let id = |peer: &Value| peer.member("peerid").val_str().to_owned();
-        let listed = |peer: &Value, key: &str, other: &Value| {
-            let names = |entry: &Value| entry.val_str() == id(other) || id(entry) == id(other);
-            peer.member(key).as_arr().unwrap_or_default().iter().any(names)
-        };
-        let peers: Vec<&Value> = members.iter().filter_map(|member| self.peer(member)).collect();
+    fn missing_link_lines(&self) -> Vec<String> {
+        let peers = Vec::from_iter(self.quorum.members.iter().filter_map(|member| self.members.other(&member.peerid)));
+        let name = |peer: &Cosigner| self.members.short(&peer.peerid);
         let mut lines = Vec::new();
         for (index, peer) in peers.iter().enumerate() {
-            let name = self.name(peer);
-            let unlinked = peers.iter().skip(index + 1).filter(|other| listed(peer, "missing_links", other));
-            lines.extend(unlinked.map(|other| format!("No link between {name} and {}", self.name(other))));
-            if peer.member("online").as_bool() == Some(false)
-                && let Some(witness) = peers.iter().find(|other| listed(other, "peer_links", peer))
-            {
-                lines.push(format!("No link between this node and {name}, which {} reaches", self.name(witness)));
+            for other in peers.iter().skip(index + 1) {
+                if peer.missing_links.as_ref().is_some_and(|ids| ids.contains(&other.peerid)) {
+                    lines.push(format!("No link between {} and {}", name(peer), name(other)));
+                }
+            }
+            let reaches = |other: &Cosigner| other.peer_links.iter().flatten().any(|link| link.peerid == peer.peerid);
+            if let Some(witness) = peers.iter().find(|other| !peer.online && reaches(other)) {
+                lines.push(format!("No link between this node and {}, which {} reaches", name(peer), name(witness)));
             }
         }
         lines
     }
 
-    /// `None` for a node that does not report backups.
-    fn backup_line(&self) -> Option<String> {
-        let outdated = self.quorum.member("backup_outdated").as_bool()?;
-        Some(match self.quorum.member("last_backup_epoch").as_i64() {
-            Some(epoch) => format!("Last backup: epoch {epoch} ({})", if outdated { "outdated" } else { "current" }),
-            None => "Last backup: none".to_owned(),
-        })
-    }
-
-    /// Why this node's share signs nothing.
-    fn refuses(&self) -> Option<&str> {
-        let why = self.quorum.member("refuses");
-        (!why.is_null()).then(|| why.val_str())
-    }
-
-    fn peer(&self, member: &Value) -> Option<&Value> {
-        self.members.other(text(member, "peerid"))
-    }
-
-    fn member_line(&self, member: &Value, width: usize) -> String {
-        let own = member.member("self").as_bool().unwrap_or(false);
-        let blocks = member.member("blocks").as_i64();
-        let best = self.others().filter_map(|other| other.member("blocks").as_i64()).fold(self.height, i64::max);
-        let behind = blocks.map_or_else(|| "-".to_owned(), |blocks| (best - blocks).max(0).to_string());
-        let peer = self.peer(member).unwrap_or(&Value::Null);
-        let link = peer.member("link");
-        let ping = or_dash(if link.is_null() { peer.member("latency_ms") } else { link.member("round_trip_ms") });
-        let route = match link.member("via").val_str() {
-            "" => or_dash(link.member("type")).to_owned(),
-            relay => format!("via {}", self.members.short(relay)),
-        };
-        let (version, protocol) = (or_dash(peer.member("software_version")), or_dash(peer.member("version")));
-        let seen = match (own, member.member("lastseen").as_i64()) {
-            (true, _) => "this node".to_owned(),
-            (false, Some(seen)) => ago(self.now - seen),
-            (false, None) if is_set(member, "online") => "now".to_owned(),
-            (false, None) => "never".to_owned(),
+    fn member_line(&self, member: &Member, width: usize) -> String {
+        let best = self.others().filter_map(|other| other.blocks).fold(self.height, u32::max);
+        let behind = or_dash(member.blocks.map(|blocks| best.saturating_sub(blocks)));
+        let peer = self.members.other(&member.peerid).cloned().unwrap_or_default();
+        let ping = peer.link.as_ref().map(|link| link.round_trip_ms).or(peer.latency_ms);
+        let ping = or_dash(ping.map(|ms| format!("{:.3}", ms.value())));
+        let route = or_dash(
+            peer.link.map(|link| link.via.map_or(link.route, |relay| format!("via {}", self.members.short(&relay)))),
+        );
+        let (version, protocol) = (or_dash(peer.software_version), or_dash(peer.version));
+        let seen = match member.lastseen {
+            _ if member.is_self => "this node".to_owned(),
+            Some(seen) => ago(self.now.saturating_sub(seen)),
+            None if member.online => "now".to_owned(),
+            None => "never".to_owned(),
         };
         format!(
             "{:>3}  {:<width$}  {:<9} {:>9} {behind:>7} {ping:>8}  {route:<13}  {version:<8} {protocol:>8}  {seen}",
-            member.member("index").val_str(),
+            member.index,
             self.label(member),
             state(member),
-            blocks.map_or_else(|| "-".to_owned(), |blocks| blocks.to_string()),
+            or_dash(member.blocks),
         )
     }
 
-    fn session_line(&self, session: &Value) -> String {
-        let age = session.member("started").as_i64().map_or(0, |started| (self.now - started).max(0));
-        let mut line = format!(
-            "  {} ({}), {age} s, coordinated by {}",
-            session.member("kind").val_str(),
-            session.member("state").val_str(),
-            self.members.short(text(session, "coordinator")),
-        );
-        let waiting = self.members.list(session.member("waiting_for"));
-        if !waiting.is_empty() {
-            line.push_str(&format!(", waits for {waiting}"));
+    fn session_line(&self, session: &Session) -> String {
+        let (age, coordinator) = (self.now.saturating_sub(session.started), self.members.short(&session.coordinator));
+        let mut line = format!("  {} ({}), {age} s, coordinated by {coordinator}", session.kind, session.state);
+        if !session.waiting_for.is_empty() {
+            line.push_str(&format!(", waits for {}", self.members.list(&session.waiting_for)));
         }
-        let txid = session.member("txid").val_str();
-        if !txid.is_empty() {
-            line.push_str(&format!(", transaction {txid}"));
-        }
-        if let Some(obstacle) = session.member("obstacle").member("message").as_str() {
-            line.push_str(&format!(". {obstacle}"));
-        }
+        line.extend(session.txid.iter().map(|txid| format!(", transaction {txid}")));
+        line.extend(session.obstacle.iter().map(|obstacle| format!(". {}", obstacle.message)));
         line
     }
 }
 
-/// The table's word for a member's state.
-fn state(member: &Value) -> &str {
-    match text(member, "state") {
-        // A node of 0.2.0 or earlier gives no state.
-        "" if is_set(member, "suspended") => "suspended",
-        "" if !member.member("refuses").is_null() => "refuses",
-        "" if member.member("share").as_bool() == Some(false) => "no share",
-        "" if is_set(member, "online") => "online",
-        "" => "offline",
-        "ready" => "online",
-        "banned" => "excluded",
-        "no_share" => "no share",
-        other => other,
+/// `None` for a node that does not report backups: one that does calls a missing backup outdated.
+fn backup_line(backup: &BackupState) -> Option<String> {
+    let status = if backup.backup_outdated { "outdated" } else { "current" };
+    match backup.last_backup_epoch {
+        Some(epoch) => Some(format!("Last backup: epoch {epoch} ({status})")),
+        None => backup.backup_outdated.then(|| "Last backup: none".to_owned()),
     }
 }
 
-fn or_dash(value: &Value) -> &str {
-    if value.is_null() { "-" } else { value.val_str() }
+/// The table's word for a member's state.
+fn state(member: &Member) -> &'static str {
+    // A node of 0.2.0 or earlier gives no state.
+    let of_flags = match member {
+        Member { suspended: true, .. } => MemberState::Suspended,
+        Member { refuses: Some(_), .. } => MemberState::Refuses,
+        Member { share: false, .. } => MemberState::NoShare,
+        Member { online: true, .. } => MemberState::Ready,
+        _ => MemberState::Offline,
+    };
+    match member.state.unwrap_or(of_flags) {
+        MemberState::Ready => "online",
+        MemberState::Offline => "offline",
+        MemberState::Suspended => "suspended",
+        MemberState::Banned => "excluded",
+        MemberState::Locked => "locked",
+        MemberState::NoShare => "no share",
+        MemberState::Behind => "behind",
+        MemberState::Ahead => "ahead",
+        MemberState::Refuses => "refuses",
+    }
+}
+
+fn or_dash(value: Option<impl ToString>) -> String {
+    value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }

@@ -1,8 +1,19 @@
 #![allow(clippy::unwrap_used)]
 
+use keyless_api::members::Cosigner;
+use serde::de::DeserializeOwned;
+
 use super::*;
 
-fn view<'a>(quorum: &'a Value, members: &'a Members) -> View<'a> {
+fn read<T: DeserializeOwned>(json: &str) -> Result<T, CliError> {
+    decode("method", &Value::parse(json).unwrap())
+}
+
+fn with_peers(others: Vec<Cosigner>) -> Members {
+    Members { others, ..Members::default() }
+}
+
+fn view<'a>(quorum: &'a QuorumInfo, members: &'a Members) -> View<'a> {
     View {
         quorum,
         members,
@@ -23,7 +34,7 @@ fn shown(view: &View<'_>) -> String {
 
 #[test]
 fn a_lost_member_a_session_and_a_rescan_are_seen_at_a_glance() {
-    let quorum = Value::parse(
+    let quorum = read(
             r#"{"wallet":"w","epoch":2,"threshold":2,"fingerprint":"0a0b0c0d",
                 "health":{"state":"cannot_sign","ready":1,"can_lose":0,"spare_shares":1,"reasons":[
                     {"type":"member","message":"B is away.","next_step":"Start B."},{"type":"held_up","message":"All waits."}]},
@@ -33,15 +44,14 @@ fn a_lost_member_a_session_and_a_rescan_are_seen_at_a_glance() {
                 {"peerid":"12D3KooWcccccccc","state":"suspended","index":3,"self":false,"online":true,"blocks":100,"suspended":true,"lastseen":1000}]}"#,
         )
         .unwrap();
-    let peers =
-        [Value::parse(r#"{"peerid":"12D3KooWbbbbbbbb","latency_ms":0.412,"banned":false,"wallets":["w"]}"#).unwrap()];
-    let sessions = [Value::parse(
+    let peers = [read(r#"{"peerid":"12D3KooWbbbbbbbb","latency_ms":0.412,"banned":false,"wallets":["w"]}"#).unwrap()];
+    let sessions = [read(
         r#"{"kind":"transaction","state":"signing","coordinator":"12D3KooWaaaaaaaa","started":995,"txid":"ff00",
                 "waiting_for":["12D3KooWbbbbbbbb"]}"#,
     )
     .unwrap()];
     let scanning = Value::parse(r#"{"duration":12,"progress":0.345}"#).unwrap();
-    let members = Members { own: Value::Null, others: peers.to_vec() };
+    let members = with_peers(Vec::from(peers));
     let view = View { sessions: &sessions, scanning: &scanning, ..view(&quorum, &members) };
     let text = shown(&view);
     let lines: Vec<&str> = text.lines().collect();
@@ -56,12 +66,12 @@ fn a_lost_member_a_session_and_a_rescan_are_seen_at_a_glance() {
 
 #[test]
 fn links_versions_and_missing_links_are_shown() {
-    let quorum = Value::parse(
+    let quorum = read(
         r#"{"members":[{"peerid":"aaaaaaaa","self":true},{"peerid":"bbbbbbbb"},{"peerid":"cccccccc"},
                 {"peerid":"dddddddd"}]}"#,
     )
     .unwrap();
-    let peers = Value::parse(
+    let peers = read(
         r#"[{"peerid":"bbbbbbbb","online":true,"latency_ms":900.000,"version":14,"software_version":"0.2.0",
                  "link":{"type":"tor","round_trip_ms":812.500},"peer_links":[{"peerid":"dddddddd"}],
                  "missing_links":["cccccccc","eeeeeeee"]},
@@ -71,7 +81,7 @@ fn links_versions_and_missing_links_are_shown() {
                 {"peerid":"eeeeeeee","online":true,"missing_links":["bbbbbbbb"]}]"#,
     )
     .unwrap();
-    let members = Members { own: Value::Null, others: items(&peers).to_vec() };
+    let members = with_peers(peers);
     let text = shown(&view(&quorum, &members));
     let lines: Vec<&str> = text.lines().collect();
     assert!(lines[3].contains(" ping ms  link           version  protocol  seen"), "{text}");
@@ -87,7 +97,7 @@ fn links_versions_and_missing_links_are_shown() {
 
 #[test]
 fn control_characters_in_names_and_reasons_are_escaped() {
-    let quorum = Value::parse(
+    let quorum = read(
         r#"{"wallet":"w\u202e","threshold":2,"members":[{"peerid":"12D3KooWcccccccc","refuses":"no\n\u001b[2J"}]}"#,
     )
     .unwrap();
@@ -98,7 +108,7 @@ fn control_characters_in_names_and_reasons_are_escaped() {
 
 #[test]
 fn states_are_shown_as_the_node_gives_them_and_no_verdict_is_made_up() {
-    let quorum = Value::parse(
+    let quorum = read(
         r#"{"wallet":"w","epoch":2,"threshold":2,"fingerprint":"0a0b0c0d","members":[
                 {"peerid":"12D3KooWaaaaaaaa","index":1,"self":true,"share":true,"online":true,"suspended":false},
                 {"peerid":"12D3KooWbbbbbbbb","state":"no_share","index":2,"self":false,"share":false,"online":true,"suspended":false},
@@ -124,15 +134,15 @@ fn the_members_of_an_earlier_release_get_a_state_from_their_flags() {
         (r#""online":true,"refuses":"its share is locked""#, " refuses "),
     ] {
         let json = format!(r#"{{"members":[{{"peerid":"aaaaaaaa",{flags}}}]}}"#);
-        let text = shown(&view(&Value::parse(json.as_str()).unwrap(), &Members::default()));
+        let text = shown(&view(&read(json.as_str()).unwrap(), &Members::default()));
         assert!(text.lines().nth(4).unwrap().contains(state), "{text}");
     }
 }
 
 #[test]
 fn this_member_being_behind_is_told_from_the_others_being_behind() {
-    let bob = Value::parse(r#"{"peerid":"B","name":"bob","fingerprint":"0a1b 2c3d 4e5f 6a7b","online":true}"#).unwrap();
-    let members = Members { own: Value::Null, others: vec![bob] };
+    let bob = read(r#"{"peerid":"B","name":"bob","fingerprint":"0a1b 2c3d 4e5f 6a7b","online":true}"#).unwrap();
+    let members = with_peers(vec![bob]);
     let seen = |behind: bool, blocks: i64, epoch: i64| {
         let bob = Value::obj().with("peerid", "B").with("online", true).with("blocks", blocks).with("epoch", epoch);
         let bob = bob.with(
@@ -151,7 +161,7 @@ fn this_member_being_behind_is_told_from_the_others_being_behind() {
             .with("epoch", 3)
             .with("behind", behind)
             .with_opt("health", behind.then(|| Value::parse(health).unwrap()));
-        shown(&view(&quorum.with("members", vec![bob]), &members))
+        shown(&view(&decode("getquoruminfo", &quorum.with("members", vec![bob])).unwrap(), &members))
     };
     let text = seen(true, 107, 4);
     assert!(text.contains("This member is behind: bob (0a1b 2c3d) has 7 blocks more"), "{text}");
@@ -166,7 +176,7 @@ fn this_member_being_behind_is_told_from_the_others_being_behind() {
 
 #[test]
 fn departed_members_are_a_warning_and_the_first_step() {
-    let quorum = Value::parse(
+    let quorum = read(
         r#"{"wallet":"w","warnings":["two are gone"],"warning_details":[{"type":"departed_members"}],"members":[]}"#,
     )
     .unwrap();
@@ -177,7 +187,7 @@ fn departed_members_are_a_warning_and_the_first_step() {
 
 #[test]
 fn outside_regtest_a_policy_that_allows_cross_scheme_gets_a_next_step() {
-    let (quorum, members) = (Value::obj(), Members::default());
+    let (quorum, members) = (QuorumInfo::default(), Members::default());
     for (policy, chain, is_advised) in [
         (r#"{"rules":[]}"#, "main", true),
         (r#"{"rules":[]}"#, "signet", true),
@@ -185,7 +195,7 @@ fn outside_regtest_a_policy_that_allows_cross_scheme_gets_a_next_step() {
         (r#"{"cross_scheme":false}"#, "main", false),
         ("null", "main", false),
     ] {
-        let advises_on_cross_scheme = advises_on_cross_scheme(&Value::parse(policy).unwrap(), chain);
+        let advises_on_cross_scheme = advises_on_cross_scheme(read::<Option<Policy>>(policy).unwrap().as_ref(), chain);
         let text = shown(&View { advises_on_cross_scheme, ..view(&quorum, &members) });
         assert_eq!(text.contains(r#""cross_scheme": false"#), is_advised, "{policy} on {chain}: {text}");
     }
@@ -196,7 +206,7 @@ fn shares_of_an_earlier_release_get_a_refresh_as_a_next_step() {
     for (quorum, is_advised) in
         [(r#"{"allows_old_ecdsa":true}"#, true), (r#"{"allows_old_ecdsa":false}"#, false), ("{}", false)]
     {
-        let text = shown(&view(&Value::parse(quorum).unwrap(), &Members::default()));
+        let text = shown(&view(&read(quorum).unwrap(), &Members::default()));
         assert_eq!(text.contains("ECDSA protocol: cli refreshshares"), is_advised, "{text}");
     }
 }
@@ -205,9 +215,63 @@ fn shares_of_an_earlier_release_get_a_refresh_as_a_next_step() {
 fn a_member_of_an_earlier_release_is_warned_of_once_the_shares_refuse_its_ecdsa() {
     for (allows_old, version, is_warned) in [(false, 14, true), (false, 15, false), (true, 14, false)] {
         let member = r#"{"peerid":"cccccccc","self":false,"online":true}"#;
-        let quorum = Value::parse(&format!(r#"{{"allows_old_ecdsa":{allows_old},"members":[{member}]}}"#)).unwrap();
-        let peer = Value::parse(&format!(r#"{{"peerid":"cccccccc","online":true,"version":{version}}}"#)).unwrap();
-        let text = shown(&view(&quorum, &Members { own: Value::Null, others: vec![peer] }));
+        let quorum = read(&format!(r#"{{"allows_old_ecdsa":{allows_old},"members":[{member}]}}"#)).unwrap();
+        let peer = read(&format!(r#"{{"peerid":"cccccccc","online":true,"version":{version}}}"#)).unwrap();
+        let text = shown(&view(&quorum, &with_peers(vec![peer])));
         assert_eq!(text.contains("signs only taproot inputs"), is_warned, "{text}");
     }
+}
+
+#[test]
+fn the_last_backup_is_shown_only_if_the_node_reports_backups() {
+    for (quorum, line) in [
+        ("{}", None),
+        (r#"{"last_backup_epoch":null,"backup_outdated":true}"#, Some("none")),
+        (r#"{"last_backup_epoch":0,"backup_outdated":false}"#, Some("epoch 0 (current)")),
+        (r#"{"last_backup_epoch":2,"backup_outdated":true}"#, Some("epoch 2 (outdated)")),
+    ] {
+        let text = shown(&view(&read(quorum).unwrap(), &Members::default()));
+        assert_eq!(text.lines().find_map(|line| line.strip_prefix("Last backup: ")), line, "{text}");
+    }
+}
+
+fn next_steps(quorum: &str, checklist: Option<Checklist>) -> Vec<String> {
+    let (quorum, members) = (read(quorum).unwrap(), Members::default());
+    advice::next_steps(&View { checklist, ..view(&quorum, &members) }, &|words| format!("cli {words}"))
+}
+
+#[test]
+fn a_warning_has_the_step_that_the_node_gives() {
+    let quorum = r#"{"warning_details":[
+        {"type":"a later type","summary":"s","next_step":"Do it","command":["method","<file>","<a;b>"]},
+        {"type":"member_frozen","summary":"s","next_step":"Ask"},{"type":"fallback_near","summary":"s"}]}"#;
+    assert_eq!(next_steps(quorum, None), ["  Do it: cli method <file> '<a;b>'", "  Ask"]);
+}
+
+#[test]
+fn the_warnings_of_an_earlier_release_get_their_usual_steps() {
+    let quorum = r#"{"health":{"reasons":[{"next_step":"Start B."}]},"warning_details":[{"type":"departed_members"},
+        {"type":"retired_has_coins"},{"type":"retired_elsewhere"},{"type":"fallback_open"},{"type":"fallback_near"},
+        {"type":"fallback_unexported"}]}"#;
+    let expected = [
+        "  Create a wallet with the present members, and retire this one for it: cli retirewallet <successor>",
+        "  Start B",
+        "  Move the coins to the successor: cli movecoins",
+        "  If you agree with the move, retire the wallet here too: cli retirewallet <successor>",
+        "  Restart the fallback's delay: cli renewcoins",
+        "  Print the instructions for the fallback's holder: cli exportfallback",
+    ];
+    assert_eq!(next_steps(quorum, None), expected);
+}
+
+#[test]
+fn a_step_that_is_taken_or_given_elsewhere_is_left_out() {
+    let quorum = r#"{"successor":"new","members":[{"peerid":"B","suspended":true}],"health":{"reasons":[
+        {"type":"member","next_step":"Lift it.","command":["unfreezewallet"]},
+        {"type":"rule_unmeetable","next_step":"Change it."}]},
+        "warning_details":[{"type":"wallet_frozen"},{"type":"departed_members"},{"type":"rule_unmeetable"},
+        {"type":"member_suspended","members":["B"]},{"type":"backup_outdated"},{"type":"backup_unverified"}]}"#;
+    let checklist = Checklist { policy: true, passphrase: true, backup: false, backup_verified: false };
+    let expected = ["  Lift it: cli unfreezewallet", "  Change it", "  Finish the checklist: cli -setup"];
+    assert_eq!(next_steps(quorum, Some(checklist)), expected);
 }

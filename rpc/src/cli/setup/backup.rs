@@ -2,8 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
+use keyless_api::shares::BackupCheck;
+
 use super::member_wallets;
-use crate::cli::node::{Node, is_set, text};
+use crate::cli::node::Node;
 use crate::cli::passphrase::Passphrase;
 use crate::cli::terminal::{ask, ask_secret, confirm, heading, say};
 use crate::cli::{CliError, progress};
@@ -42,7 +44,7 @@ pub fn make(wallet: &Node<'_>, is_encrypted: bool, mut passphrase: Option<Passph
             }
             passphrase = Some(typed);
         }
-        if verify(wallet, &file, passphrase.take().as_ref())?.is_some() {
+        if verify(wallet, &file, passphrase.take().as_ref())? {
             say("The backup is verified.");
             return Ok(());
         }
@@ -54,9 +56,9 @@ pub fn make(wallet: &Node<'_>, is_encrypted: bool, mut passphrase: Option<Passph
 
 /// Asks for a folder until the node has written a backup there. Returns the file, or `None` if the operator skips that.
 fn write(wallet: &Node<'_>, is_encrypted: bool) -> Result<Option<PathBuf>, CliError> {
-    let (quorum, own) = (wallet.get("getquoruminfo")?, wallet.get("getcosignerinfo")?);
-    let prefix = format!("{}-", text(&quorum, "wallet").replace(|character: char| !character.is_alphanumeric(), "_"));
-    let own_prefix = format!("{prefix}{}-", text(&own, "fingerprint").split(' ').take(2).collect::<String>());
+    let (quorum, own) = (wallet.quorum()?, wallet.own()?);
+    let prefix = format!("{}-", quorum.wallet.replace(|character: char| !character.is_alphanumeric(), "_"));
+    let own_prefix = format!("{prefix}{}-", own.fingerprint.split(' ').take(2).collect::<String>());
     let is_anothers =
         |name: &str| name.starts_with(&prefix) && name.ends_with(".bak") && !name.starts_with(&own_prefix);
     loop {
@@ -76,7 +78,7 @@ fn write(wallet: &Node<'_>, is_encrypted: bool) -> Result<Option<PathBuf>, CliEr
             }
         }
         let protection = if is_encrypted { "encrypted" } else { "plain" };
-        let file = folder.join(format!("{own_prefix}epoch{}-{protection}.bak", text(&quorum, "epoch")));
+        let file = folder.join(format!("{own_prefix}epoch{}-{protection}.bak", quorum.epoch));
         if wallet.submit("backupwallet", Value::arr([file.to_string_lossy().as_ref()]))?.is_some() {
             return Ok(Some(file));
         }
@@ -84,19 +86,18 @@ fn write(wallet: &Node<'_>, is_encrypted: bool) -> Result<Option<PathBuf>, CliEr
     }
 }
 
-fn check(node: &Node<'_>, file: &Path, passphrase: Option<&Passphrase>) -> Result<Option<Value>, CliError> {
+fn check(node: &Node<'_>, file: &Path, passphrase: Option<&Passphrase>) -> Result<Option<BackupCheck>, CliError> {
     let params = Value::obj().with("file", file.to_string_lossy().as_ref());
-    node.submit("verifysharebackup", params.with_opt("passphrase", passphrase.map(|text| text.as_str())))
+    node.submit_own("verifysharebackup", params.with_opt("passphrase", passphrase.map(|text| text.as_str())))
 }
 
-/// The result of `verifysharebackup` if the backup is valid. Otherwise the reason is printed.
-fn verify(node: &Node<'_>, file: &Path, passphrase: Option<&Passphrase>) -> Result<Option<Value>, CliError> {
-    let Some(result) = check(node, file, passphrase)? else { return Ok(None) };
-    if !is_set(&result, "valid") {
-        say(&format!("The backup could not be verified: {}", text(&result, "reason")));
-        return Ok(None);
+/// Whether the backup is valid. If not, the reason is printed.
+fn verify(node: &Node<'_>, file: &Path, passphrase: Option<&Passphrase>) -> Result<bool, CliError> {
+    let Some(checked) = check(node, file, passphrase)? else { return Ok(false) };
+    if !checked.valid {
+        say(&format!("The backup could not be verified: {}", checked.reason.unwrap_or_default()));
     }
-    Ok(Some(result))
+    Ok(checked.valid)
 }
 
 /// Restores a backup and returns its wallet's name, or `None` if the node could not open its port again to load it.
@@ -111,8 +112,8 @@ pub fn restore(node: &Node<'_>) -> Result<Option<String>, CliError> {
         let passphrase = Some(ask_secret("Its passphrase (Enter if it has none)")?).filter(|typed| !typed.is_empty());
         let Some(checked) = check(node, &file, passphrase.as_ref())? else { continue };
         // An outdated backup still restores the member's identity, with which it asks for a repair.
-        let Some(name) = checked.member("wallet").as_str() else {
-            say(&format!("The backup could not be verified: {}", text(&checked, "reason")));
+        let Some(name) = checked.wallet.as_deref() else {
+            say(&format!("The backup could not be verified: {}", checked.reason.unwrap_or_default()));
             continue;
         };
         let params = Value::obj()

@@ -1,9 +1,11 @@
 //! Naming this member and exchanging setup codes with the others.
 
+use keyless_api::members::{Cosigner, OwnInfo, SetupCode};
+
 use crate::cli::CliError;
 use crate::cli::members::{Members, with_fingerprint};
 use crate::cli::names::names;
-use crate::cli::node::{Node, POLL, is_set, items, text};
+use crate::cli::node::{Node, POLL};
 use crate::cli::terminal::{StatusLine, ask, confirm, heading, say};
 use crate::cli::words::has_setup_code;
 use crate::json::Value;
@@ -21,8 +23,8 @@ pub enum Offer {
 
 /// Gives this node a name and opens its co-signer port, unless it has both.
 pub fn introduce(node: &Node<'_>) -> Result<(), CliError> {
-    let own = node.get("getcosignerinfo")?;
-    let (has_name, is_listening) = (!own.member("name").is_null(), is_set(&own, "listening"));
+    let own = node.own()?;
+    let (has_name, is_listening) = (own.name.is_some(), own.listening);
     if has_name && is_listening {
         return Ok(());
     }
@@ -50,7 +52,7 @@ pub fn exchange(node: &Node<'_>, offer: Offer) -> Result<Vec<Recovery>, CliError
     heading("Exchange setup codes");
     let members = Members::load(node)?;
     show_own(node, &members.own, offer);
-    members.others.iter().for_each(|peer| say(&format!("Already added: {}", with_fingerprint(peer))));
+    members.others.iter().for_each(|peer| say(&format!("Already added: {}", members.full(&peer.peerid))));
     // What was pasted so far of a code that may be wrapped over several lines.
     let mut start = String::new();
     loop {
@@ -63,7 +65,7 @@ pub fn exchange(node: &Node<'_>, offer: Offer) -> Result<Vec<Recovery>, CliError
                 say("Error: The line ends early. It has four parts, with / between them.");
                 None
             } else {
-                node.submit("decodesetupcode", Value::arr([code]))?
+                node.submit_own("decodesetupcode", Value::arr([code]))?
             };
             match member {
                 Some(member) if add(node, code, &member, offer)? => recoveries.extend(recovery),
@@ -73,7 +75,7 @@ pub fn exchange(node: &Node<'_>, offer: Offer) -> Result<Vec<Recovery>, CliError
                 }
                 _ => {}
             }
-        } else if items(&node.get("enumeratecosigners")?).is_empty() {
+        } else if node.read::<Vec<Cosigner>>("enumeratecosigners")?.is_empty() {
             say("Add at least one other member first.");
         } else {
             return Ok(recoveries);
@@ -81,8 +83,8 @@ pub fn exchange(node: &Node<'_>, offer: Offer) -> Result<Vec<Recovery>, CliError
     }
 }
 
-fn show_own(node: &Node<'_>, own: &Value, offer: Offer) {
-    let code = text(own, "setupcode");
+fn show_own(node: &Node<'_>, own: &OwnInfo, offer: Offer) {
+    let code = &own.setupcode;
     let (request, line) = match offer {
         Offer::Code => ("Send this setup code to the other operators. It is not secret.", code.to_owned()),
         Offer::ApproveCommand => (
@@ -91,15 +93,16 @@ fn show_own(node: &Node<'_>, own: &Value, offer: Offer) {
         ),
         Offer::Nothing => return say("The other operators get their setup codes from getcosignerinfo."),
     };
-    for line in [request, "", &format!("  {line}"), "", &format!("You are {}.", with_fingerprint(own))] {
+    let identity = with_fingerprint(own.name.as_deref(), &own.peerid, &own.fingerprint);
+    for line in [request, "", &format!("  {line}"), "", &format!("You are {identity}.")] {
         say(line);
     }
     say("Compare fingerprints in person or by voice, not over the channel that carried the codes.");
 }
 
 /// Returns whether the member was added.
-fn add(node: &Node<'_>, code: &str, member: &Value, offer: Offer) -> Result<bool, CliError> {
-    say(&format!("That is {}.", with_fingerprint(member)));
+fn add(node: &Node<'_>, code: &str, member: &SetupCode, offer: Offer) -> Result<bool, CliError> {
+    say(&format!("That is {}.", with_fingerprint(member.name.as_deref(), &member.peerid, &member.fingerprint)));
     if !resolve_same_name(node, member, offer)? {
         return Ok(false);
     }
@@ -111,19 +114,17 @@ fn add(node: &Node<'_>, code: &str, member: &Value, offer: Offer) -> Result<bool
 }
 
 /// Offers to rename this node if a new member has its name. Returns whether the new member's name is free.
-fn resolve_same_name(node: &Node<'_>, member: &Value, offer: Offer) -> Result<bool, CliError> {
+fn resolve_same_name(node: &Node<'_>, member: &SetupCode, offer: Offer) -> Result<bool, CliError> {
     let members = Members::load(node)?;
-    let name = text(member, "name").to_lowercase();
-    let has_it = |other: &Value| {
-        !name.is_empty()
-            && text(other, "name").to_lowercase() == name
-            && text(other, "peerid") != text(member, "peerid")
+    let name = member.name.as_deref().map(str::to_lowercase);
+    let has_it = |other: Option<&str>, peer_id: &str| {
+        name.is_some() && other.map(str::to_lowercase) == name && peer_id != member.peerid
     };
-    if members.others.iter().any(has_it) {
+    if members.others.iter().any(|peer| has_it(peer.name.as_deref(), &peer.peerid)) {
         say("Another member already has that name. -setup asks the two to change one name; then paste the new code.");
         return Ok(false);
     }
-    if !has_it(&members.own) {
+    if !has_it(members.own.name.as_deref(), &members.own.peerid) {
         return Ok(true);
     }
     say("This member has the same name. One of you must change it, and send the new setup code to all others.");
@@ -132,7 +133,7 @@ fn resolve_same_name(node: &Node<'_>, member: &Value, offer: Offer) -> Result<bo
         if name.is_empty() {
             return Ok(false);
         }
-        if let Some(own) = node.submit("setupcosigner", Value::arr([name]))? {
+        if let Some(own) = node.submit_own("setupcosigner", Value::arr([name]))? {
             show_own(node, &own, offer);
             return Ok(true);
         }
@@ -141,12 +142,14 @@ fn resolve_same_name(node: &Node<'_>, member: &Value, offer: Offer) -> Result<bo
 
 /// Names a link that is still missing among this node and its co-signers.
 pub fn awaited_link(members: &Members) -> Option<String> {
-    let name = |peer: &Value| members.short(text(peer, "peerid"));
-    if let Some(peer) = members.others.iter().find(|peer| !is_set(peer, "online")) {
+    let name = |peer: &Cosigner| members.short(&peer.peerid);
+    if let Some(peer) = members.others.iter().find(|peer| !peer.online) {
         return Some(format!("Waiting for {}: it must be reachable and have your code.", name(peer)));
     }
-    let peer = members.others.iter().find(|peer| !items(peer.member("missing_links")).is_empty())?;
-    Some(format!("Waiting for {} to connect to {}.", name(peer), members.list(peer.member("missing_links"))))
+    members.others.iter().find_map(|peer| {
+        let missing = peer.missing_links.as_ref().filter(|missing| !missing.is_empty())?;
+        Some(format!("Waiting for {} to connect to {}.", name(peer), members.list(missing)))
+    })
 }
 
 /// Waits until all co-signers are connected to this node and to each other.

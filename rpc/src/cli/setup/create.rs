@@ -2,7 +2,7 @@
 
 use super::{codes, fallback, member_wallets, recover};
 use crate::cli::members::Members;
-use crate::cli::node::{Node, POLL, is_set, items, text};
+use crate::cli::node::{Node, POLL};
 use crate::cli::terminal::{StatusLine, ask, ask_or, confirm, heading, say};
 use crate::cli::{CliError, approve, progress};
 use crate::json::Value;
@@ -25,7 +25,7 @@ pub fn create(node: &Node<'_>, with_fallback: bool) -> Result<String, CliError> 
             say(&format!("Another member has created the wallet \"{existing}\" meanwhile."));
             return Ok(existing);
         }
-        let peer_ids = Value::arr(members.others.iter().map(|peer| text(peer, "peerid")));
+        let peer_ids = Value::arr(members.others.iter().map(|peer| &peer.peerid));
         let quorum = Value::obj().with("threshold", threshold).with("members", peer_ids).with_opt("fallback", terms);
         let params = Value::obj().with("wallet_name", &name).with("load_on_startup", true).with("quorum", quorum);
         let created = match progress::beside(node, "createwallet", || node.attempt("createwallet", params))? {
@@ -46,12 +46,12 @@ pub fn create(node: &Node<'_>, with_fallback: bool) -> Result<String, CliError> 
 /// Every co-signer gets a share, and the list may still hold some that have left another wallet or are suspended.
 fn confirm_former_members(node: &Node<'_>, members: &Members) -> Result<(), CliError> {
     for peer in &members.others {
-        let concern = match items(peer.member("left")).first() {
-            Some(wallet) => format!("has left the wallet \"{}\"", wallet.val_str()),
-            None if is_set(peer, "suspended") => "is suspended".to_owned(),
+        let concern = match peer.left.first() {
+            Some(wallet) => format!("has left the wallet \"{wallet}\""),
+            None if peer.suspended => "is suspended".to_owned(),
             None => continue,
         };
-        let peer_id = text(peer, "peerid");
+        let peer_id = &peer.peerid;
         say(&format!("{} {concern}.", members.short(peer_id)));
         if !confirm("Give it a share of the new wallet anyway?")? {
             let command = node.command(&format!("removecosigner {peer_id}"));

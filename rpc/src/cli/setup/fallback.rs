@@ -5,11 +5,14 @@ use std::io::Write as _;
 use std::ops::RangeInclusive;
 use std::os::unix::fs::OpenOptionsExt as _;
 
+use keyless_api::quorum::{Fallback, FallbackExport};
+
 use super::backup::ask_path;
 use crate::cli::CliError;
-use crate::cli::node::{Node, items, text};
+use crate::cli::node::Node;
 use crate::cli::terminal::{ask, ask_or, heading, say};
 use crate::json::Value;
+use crate::wallet::backend::WarningKind;
 
 const BLOCKS_PER_YEAR: usize = 52_560;
 
@@ -45,19 +48,18 @@ fn ask_number(question: &str, default: usize, allowed: RangeInclusive<usize>) ->
 }
 
 /// Prints `fallback` of `getquoruminfo`. An operator who expects one must also see that there is none.
-pub fn show(fallback: &Value) {
-    if fallback.is_null() {
+pub fn show(fallback: Option<&Fallback>) {
+    let Some(Fallback { keys, threshold, blocks, .. }) = fallback else {
         return say("The wallet has no fallback key.");
-    }
-    let (threshold, blocks) = (text(fallback, "threshold"), text(fallback, "blocks"));
+    };
     say(&format!("A coin that has not moved for {blocks} blocks can also be spent by {threshold} of these keys."));
-    items(fallback.member("keys")).iter().for_each(|key| say(&format!("  {}", key.val_str())));
+    keys.iter().for_each(|key| say(&format!("  {key}")));
 }
 
 /// Saves the holder's instructions, if this member has yet to export them.
 pub fn export(wallet: &Node<'_>) -> Result<(), CliError> {
-    let quorum = wallet.get("getquoruminfo")?;
-    if !items(quorum.member("warning_details")).iter().any(|warning| text(warning, "type") == "fallback_unexported") {
+    if !wallet.quorum()?.warning_details.iter().any(|warning| warning.kind == WarningKind::FallbackUnexported.as_str())
+    {
         return Ok(());
     }
     heading("Save the instructions for the fallback key");
@@ -70,8 +72,8 @@ pub fn export(wallet: &Node<'_>) -> Result<(), CliError> {
         // The export ends the node's warning, so the file is created first.
         let written = match File::options().write(true).create_new(true).mode(0o600).open(&path) {
             Ok(mut file) => {
-                let export = wallet.get("exportfallback")?;
-                file.write_all(text(&export, "instructions").as_bytes()).and_then(|()| file.sync_all())
+                let export: FallbackExport = wallet.read("exportfallback")?;
+                file.write_all(export.instructions.as_bytes()).and_then(|()| file.sync_all())
             }
             Err(error) => Err(error),
         };

@@ -2,9 +2,12 @@
 
 use std::time::{Duration, Instant};
 
+use keyless_api::quorum::Session;
+use keyless_api::shares::{RemoteWallet, Repaired};
+
 use super::{codes, member_wallets};
 use crate::cli::members::Members;
-use crate::cli::node::{Node, POLL, is_set, items, say_warnings, text};
+use crate::cli::node::{Node, POLL, decode, say_warnings};
 use crate::cli::terminal::{StatusLine, ask, choose, confirm, heading, say};
 use crate::cli::{CliError, approve, progress};
 use crate::json::Value;
@@ -41,7 +44,7 @@ pub fn repair(node: &Node<'_>) -> Result<String, CliError> {
 /// Follows a repair or a creation that an earlier run requested, if there is one.
 pub fn resume(node: &Node<'_>) -> Result<Option<String>, CliError> {
     let Some(change) = node.sessions()?.into_iter().find(is_waiting_change) else { return Ok(None) };
-    let name = text(&change, "wallet");
+    let name = change.wallet.as_deref().unwrap_or_default();
     if node.options.wallet().is_some_and(|wanted| wanted != name) {
         return Ok(None);
     }
@@ -54,26 +57,24 @@ pub fn catch_up(wallet: &Node<'_>) -> Result<(), CliError> {
     heading("Catch up with the other members");
     say("This member's share is out of date, so the others must deal it a new one.");
     let name = wallet.wallet.clone().unwrap_or_default();
-    while is_set(&wallet.get("getquoruminfo")?, "behind")
-        && !request_share(&wallet.for_wallet(None), &name, Value::arr([&name]))?
-    {
+    while wallet.quorum()?.behind && !request_share(&wallet.for_wallet(None), &name, Value::arr([&name]))? {
         ask("Press Enter to try again")?;
     }
     Ok(())
 }
 
-fn is_waiting_change(session: &Value) -> bool {
-    text(session, "kind") == "change" && text(session, "state") == "under way"
+fn is_waiting_change(session: &Session) -> bool {
+    session.kind == "change" && session.state == "under way"
 }
 
 /// The wallets of which this node is still a member, as the others report them.
 fn own_places(node: &Node<'_>) -> Result<Vec<Recovery>, CliError> {
-    let place = |wallet: &Value| Recovery {
-        wallet: text(wallet, "wallet").to_owned(),
-        fingerprint: text(wallet, "fingerprint").to_owned(),
+    let place = |RemoteWallet { wallet, fingerprint, .. }| Recovery {
+        wallet,
+        fingerprint: fingerprint.unwrap_or_default(),
         lost: String::new(),
     };
-    Ok(items(&node.get("listremotewallets")?).iter().map(place).collect())
+    Ok(node.remote_wallets()?.into_iter().map(place).collect())
 }
 
 /// Gives the co-signers time to connect. A repair leaves out those that do not, and says so if they are needed.
@@ -107,7 +108,7 @@ fn choose_place(node: &Node<'_>, places: Vec<Recovery>) -> Result<Option<Recover
 fn request_share(node: &Node<'_>, name: &str, params: Value) -> Result<bool, CliError> {
     match progress::beside(node, "repairshare", || node.attempt("repairshare", params))? {
         Ok(result) => {
-            say_warnings(&result);
+            say_warnings(decode::<Repaired>("repairshare", &result)?.outcome.warnings);
             Ok(true)
         }
         Err(refusal) => follow_refusal(node, name, refusal.message()),
@@ -118,7 +119,7 @@ fn request_share(node: &Node<'_>, name: &str, params: Value) -> Result<bool, Cli
 /// succeeded.
 pub fn follow_refusal(node: &Node<'_>, name: &str, error: &str) -> Result<bool, CliError> {
     let sessions = node.sessions()?;
-    match sessions.iter().find(|session| is_waiting_change(session) && text(session, "wallet") == name) {
+    match sessions.iter().find(|session| is_waiting_change(session) && session.wallet.as_deref() == Some(name)) {
         Some(change) => follow(node, change),
         None => {
             say(&format!("Error: {error}"));
@@ -128,21 +129,20 @@ pub fn follow_refusal(node: &Node<'_>, name: &str, error: &str) -> Result<bool, 
 }
 
 /// Waits for the end of a change that needs approvals. Returns whether it succeeded.
-fn follow(node: &Node<'_>, change: &Value) -> Result<bool, CliError> {
+fn follow(node: &Node<'_>, change: &Session) -> Result<bool, CliError> {
     say("The other operators must approve, with -approve. It then goes on by itself, even if you stop this command.");
     let mut status = StatusLine::default();
     let mut asked: Vec<String> = Vec::new();
     loop {
         let sessions = node.sessions()?;
-        let session = sessions.iter().find(|session| text(session, "id") == text(change, "id"));
+        let session = sessions.iter().find(|session| session.id == change.id);
         let session =
             session.ok_or_else(|| CliError::other("The node no longer lists the request. Run this command again."))?;
         if !is_waiting_change(session) {
             status.clear();
-            say_warnings(session);
-            let error = session.member("error").as_str();
-            error.into_iter().for_each(|error| say(&format!("The request failed: {error}")));
-            return Ok(error.is_none());
+            say_warnings(&session.warnings);
+            session.error.iter().for_each(|error| say(&format!("The request failed: {error}")));
+            return Ok(session.error.is_none());
         }
         // A member that was rolled back must approve its own repair.
         approve::answer_new(node, &["repair", "takeshare"], &mut asked, &mut status)?;
