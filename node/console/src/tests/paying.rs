@@ -99,9 +99,10 @@ async fn the_names_of_a_list_are_saved_in_one_call_unless_their_addresses_have_l
     for (label, imports) in [(json!(null), 1), (json!({"text": "Known"}), 0)] {
         let fixture = Fixture::start(Network::Regtest).await;
         let login = fixture.log_in("admin").await;
-        let rows = ["a", "b", "c"].map(|address| json!({"address": address, "name": "Ann", "label": label}));
+        let rows = ["a", "b", "c"].map(|address| json!({"address": address, "name": "Ann"}));
         fixture.answer("decoderecipients", json!({"recipients": rows}));
         let review = fixture.submit(&login, "/send/list", "list=x&rate=2").await;
+        let rows = ["a", "b", "c"].map(|address| json!({"address": address, "label": label}));
         fixture.answer("reviewpsbt", json!({"payments": rows}));
         let draft = format!("draft={}", review.between("name=\"draft\" value=\"", '"'));
         fixture.submit(&login, "/send/confirm", &draft).await;
