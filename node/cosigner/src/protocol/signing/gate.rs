@@ -3,6 +3,21 @@
 //! It reads the request's record, the exclusions and the freeze at the moment of the call. Passing it yields the [`Participants`]
 //! that the policy enforcer needs for every decision, so no path reaches the policy around it. Other members' entries can only stop
 //! a signature or add a question for the operator.
+//!
+//! The rules, in the order of `check_standing` (1 to 5) and `pass` (6 to 10):
+//!
+//! | | The gate finds | Result | The loss that this prevents |
+//! | --- | --- | --- | --- |
+//! | 1 | This member, the coordinator or the origin is suspended or removed. | refuses | A thief with one share gets the missing signatures. |
+//! | 2 | The origin is not in the roster. | refuses | A coordinator invents an origin, to evade the rules on who may ask and approve. |
+//! | 3 | This operator has rejected the request. | refuses | A retry, or a restored backup, signs the rejected payment. |
+//! | 4 | The wallet is frozen. | refuses | Coins leave during an emergency stop. |
+//! | 5 | The origin has withdrawn the request, or it has expired. | refuses | A payment is made after its payer gave it up, and perhaps paid another way. |
+//! | 6 | An approver is suspended or removed, or has since rejected the request or suspended its origin. | drops that approval | A stolen or retracted approval authorizes the payment. |
+//! | 7 | An operator has rejected the same payment, under any request ID. | asks | The rejected payment is sent again, and a rule signs it. |
+//! | 8 | This member has lost recent changes, and its policy is unconfirmed. | asks | An older, looser policy signs. |
+//! | 9 | The first asker has withdrawn the request, or is suspended or removed. | asks | Another member pays with the approval that the first asker got. |
+//! | 10 | A transaction that goes to the operator does not conflict with every version of its payment. | asks, with a warning | Two versions confirm, and the recipient is paid twice. |
 
 use std::collections::BTreeSet;
 
