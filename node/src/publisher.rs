@@ -8,7 +8,7 @@
 //! | --- | --- |
 //! | [`topics`] | the topics, and what each makes of an event |
 //! | [`options`] | `-zmqpub…` |
-//! | [`sockets`] | one socket for each address |
+//! | `sockets` | one socket for each address |
 
 pub mod options;
 mod sockets;
