@@ -67,7 +67,8 @@ fn supervisors_and_prometheus_see_how_a_member_is_by_http() {
         };
         quorum.members[1..].iter().filter_map(of).sum::<u64>()
     };
-    until_true("one member has signed", DEADLINE, || decisions() == 1);
+    // Both have, if the first was so slow that the coordinator asked the second.
+    until_true("a member has signed", DEADLINE, || (1..=2).contains(&decisions()));
 
     quorum.members[2].kill9();
     until_true("its absence is seen", DEADLINE, || {
