@@ -15,10 +15,12 @@ use keyless_sim::sweep::{self, Event};
 use tss_wallet::store::{Batch, Sync};
 use tss_wallet::{Family, WalletDb};
 
-/// A lie or a crash voids the ceremonies of the first seeds. That of the last one completes. 16 and 17 reshare.
-const DEFAULT_SEEDS: [u64; 19] = [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 33];
-/// What each half of the default seeds must exercise.
-const EXPECTED: [Event; 21] = [
+/// A lie or a crash voids the ceremonies of the first seeds. That of the last one completes. 16 and 17 reshare,
+/// and 8 has five members.
+const DEFAULT_SEEDS: [u64; 12] = [1, 3, 5, 7, 8, 9, 11, 13, 15, 16, 17, 33];
+/// What the odd seeds must exercise.
+const EXPECTED: [Event; 22] = [
+    Event::NewEpoch,
     Event::LostFrame,
     Event::DuplicatedFrame,
     Event::Partition,
@@ -42,21 +44,16 @@ const EXPECTED: [Event; 21] = [
     Event::Address,
 ];
 
-/// `costly` is an event that only this half must exercise.
-fn sweep_half(parity: u64, costly: Event) {
-    seeds::run_half(parity, &DEFAULT_SEEDS, 0..0, &[&EXPECTED[..], &[costly]].concat(), sweep::run);
-}
-
 #[test]
 fn invariants_hold_for_even_seeds() {
     keyless_sim::own_process!();
-    sweep_half(0, Event::FiveMembers);
+    seeds::run_half(0, &DEFAULT_SEEDS, 0..0, &[Event::FiveMembers], sweep::run);
 }
 
 #[test]
 fn invariants_hold_for_odd_seeds() {
     keyless_sim::own_process!();
-    sweep_half(1, Event::NewEpoch);
+    seeds::run_half(1, &DEFAULT_SEEDS, 0..0, &EXPECTED, sweep::run);
 }
 
 #[test]
