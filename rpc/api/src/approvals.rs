@@ -175,7 +175,7 @@ pub struct PaymentRequest {
     pub reason: Option<Prose>,
     /// While it waits: the members whose operators have yet to answer.
     pub waiting_for: Vec<String>,
-    /// What a waiting payment needs next.
+    /// What a waiting payment needs next, as this member sees it.
     pub obstacle: Option<Obstacle>,
     /// When it was requested (Unix time).
     pub asked: u64,

@@ -30,7 +30,7 @@ const DEFAULT_ENTRIES: u64 = 100;
 /// Most entries of one answer. The help names both.
 const MAX_ENTRIES: u64 = 10_000;
 
-const COURSE_DETAILS: &str = "Every member lists the same requests. If the request path names no wallet, it covers all loaded \
+const COURSE_DETAILS: &str = "Every member gives the same list. If the request path names no wallet, it covers all loaded \
     wallets. Each entry is the claim of the member that asked, with times by that member's clock. Members that have not been \
     upgraded report nothing.";
 const REQUEST_ID: Param = req(

@@ -59,10 +59,10 @@ const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(5);
 const CONFIRMATION_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 const OUTDATED_SETTINGS_WARNING: &str = "\
-    This member's signing policy and suspensions are those of the backup: redo any later changes (getsigningpolicy, \
-    getquoruminfo). If it has done anything since the backup, its rules may only ask until you run setsigningpolicy. It \
-    does not know idempotency keys used since the backup: while a member is offline, check listtransactions before you \
-    repeat such a payment";
+    This member's signing policy and suspensions are those of the backup: check both, and redo any later changes that are \
+    missing. If it has done anything since the backup, its rules may only ask until you set the policy again. It does not \
+    know idempotency keys used since the backup: while a member is offline, check the wallet's history before you repeat \
+    such a payment";
 
 const UNCONFIRMED_WARNING: &str = "\
     This share cannot sign until enough other members have confirmed it. If they are lost too, restore the same \

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use keyless_api::members::Cosigner;
-use keyless_api::quorum::{HealthReason, Member, MemberState, Severity, Warning};
+use keyless_api::quorum::{HealthReason, HealthState, Member, MemberState, Severity, Warning};
 
 use super::view::View;
 use crate::cli::format::{count, shell_word};
@@ -69,6 +69,7 @@ fn is_redundant(view: &View<'_>, warning: &Warning) -> bool {
         Some("suspendcosigner") => {
             !view.others().any(|other| !other.suspended && warning.members.contains(&other.peerid))
         }
+        Some("freezewallet") => view.quorum.health.as_ref().is_some_and(|health| health.state == HealthState::Frozen),
         Some("backupwallet" | "verifysharebackup") => view.checklist.is_some_and(|done| !done.backup_verified),
         _ => view.reasons().any(gives_it),
     }
