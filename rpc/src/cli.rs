@@ -5,16 +5,16 @@
 //!
 //! | module | holds |
 //! | --- | --- |
-//! | [`options`], [`config`] | the command line; `bitcoin.conf`; which value wins |
+//! | `options`, `config` | the command line; `bitcoin.conf`; which value wins |
 //! | `words`, `stdin`, `text_file` | arguments, standard input and files as text |
-//! | [`convert`] | words to JSON parameters, by the method table |
-//! | [`http`] | one POST |
-//! | [`call`] | credentials, address, waiting, errors of transport |
+//! | `convert` | words to JSON parameters, by the method table |
+//! | `http` | one POST |
+//! | `call` | credentials, address, waiting, errors of transport |
 //! | `getinfo`, `netinfo`, `quorum`, `shortcuts` | -getinfo, -netinfo, -quorum, -addrinfo, -generate, -ui |
 //! | `setup`, `approve`, `progress` | -setup, -approve, -progress, and the status line beside slow calls |
 //! | `node`, `members`, `checklist`, `passphrase`, `policy_file`, `recovery`, `format`, `terminal` | what those commands share |
 //! | `audit` | -verifyauditlog, which needs no node |
-//! | [`help`], [`names`] | -help, -version; what the program calls itself |
+//! | `help`, `names` | -help, -version; what the program calls itself |
 
 mod approve;
 mod audit;

@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | `blockchain`, `transactions`, `hidden` | rows that Core's handlers answer |
 //! | `net` | the Bitcoin network, over [`crate::backend::Network`] |
-//! | [`control`] | help, stop, uptime |
+//! | `control` | help, stop, uptime |
 //! | `regtest` | faucet |
 
 mod blockchain;

@@ -1,7 +1,7 @@
 //! The server: sockets, HTTP/1.1, authentication, work queue, JSON-RPC envelopes.
 //!
-//! Owns the listening sockets, the cookie file and every connection's task. A request passes [`http1`] (bytes),
-//! `connection` (who, where, how many), [`envelope`] (JSON-RPC) and `dispatch` (jsonrpsee's module over the method
+//! Owns the listening sockets, the cookie file and every connection's task. A request passes `http1` (bytes),
+//! `connection` (who, where, how many), `envelope` (JSON-RPC) and `dispatch` (jsonrpsee's module over the method
 //! table). `auth` knows the credentials and `roles` what they allow, `gate` is the work queue, `listen`
 //! opens the sockets, `rest` answers for `-rest`, `stop_answers` delays the answer to `stop`.
 //! HTTP is read here and not by a library, because Core's limits and status codes are part of what scripts see. Source:

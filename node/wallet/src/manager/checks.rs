@@ -22,7 +22,7 @@ use crate::disk::names::{self, NameError};
 use crate::disk::unpacked::UnpackedError;
 use crate::options::WalletOptions;
 
-/// Why a wallet's path or files failed verification. Operations report it after [`crate::disk::UNVERIFIED`].
+/// Why a wallet's path or files failed verification. Operations report it after `crate::disk::UNVERIFIED`.
 #[derive(Debug, thiserror::Error)]
 pub enum VerificationError {
     #[error(transparent)]

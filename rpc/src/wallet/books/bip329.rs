@@ -47,7 +47,7 @@ pub(super) async fn exportlabels(ctx: Ctx, _args: Args) -> Result<String> {
         }
         addresses.chain(comments).chain(outputs.into_values()).collect::<Vec<Value>>()
     })?;
-    Ok(records.iter().map(|record| record.compact() + "\n").collect::<String>().into())
+    Ok(records.iter().map(|record| record.compact() + "\n").collect())
 }
 
 /// What a file asks for. A transaction or an output keeps the labels of all its records, an address the last.
