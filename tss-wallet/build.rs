@@ -53,10 +53,10 @@ mod rocksdb {
 
     pub fn build() -> Result<()> {
         let source = PathBuf::from(env::var("DEP_ROCKSDB_CARGO_MANIFEST_DIR")?);
-        // Unoptimized, most of a unit's time goes to its headers, so larger units pay.
+        // With -Og, which compiles as fast as -O0, most of a unit's time goes to its headers, so larger units pay.
         let is_release = env::var("PROFILE")? == "release";
         let (opt_level, unit_bytes, left_out): (_, _, &[&str]) =
-            if is_release { (2, 250_000, &[]) } else { (0, 1_800_000, &UNUSED) };
+            if is_release { ("2", 250_000, &[]) } else { ("g", 1_800_000, &UNUSED) };
         // Clippy and each set of features get an `OUT_DIR` of their own, `<profile>/build/<crate>/out`. They share one library.
         let out = PathBuf::from(env::var("OUT_DIR")?);
         let directory = out.ancestors().nth(3).ok_or("OUT_DIR is not where Cargo puts it")?.join("rocksdb");
@@ -68,7 +68,12 @@ mod rocksdb {
             }
             fs::create_dir_all(&directory)?;
             let units = write_units(&source, &directory, unit_bytes, left_out)?;
-            compiler(&source)?.opt_level(opt_level).files(units).out_dir(&directory).try_compile("rocksdb")?;
+            let mut compiler = compiler(&source)?;
+            if !is_release {
+                // -Og cannot do the inlining that xxHash otherwise demands.
+                compiler.define("XXH_NO_INLINE_HINTS", "1");
+            }
+            compiler.opt_level_str(opt_level).files(units).out_dir(&directory).try_compile("rocksdb")?;
             fs::write(stamp, inputs)?;
         }
         // `librocksdb-sys` names the library to the linker.

@@ -29,12 +29,12 @@ keyless_merge(bitcoin_util)
 keyless_merge(leveldb)
 keyless_merge(univalue)
 
-# The parameter makes GCC collect its own garbage less often.
+# -Og inlines the smallest functions, and so compiles as fast as -O0. The parameter makes GCC collect its own garbage less often.
 foreach(target bitcoin_node bitcoin_common bitcoin_consensus bitcoin_util bitcoin_clientversion leveldb minisketch univalue
     keyless_shim bitcoind bitcoin-cli bitcoin_cli)
-  target_compile_options(${target} PRIVATE -O0 -w --param=ggc-min-heapsize=1000000)
+  target_compile_options(${target} PRIVATE -Og -w --param=ggc-min-heapsize=1000000)
 endforeach()
-# Without inlining, Core's hardening would guard every tiny accessor.
+# With little inlining, Core's hardening would guard many small functions.
 target_compile_options(core_interface INTERFACE -fno-stack-protector -fcf-protection=none)
 target_compile_options(secp256k1 PRIVATE -g0)
 target_compile_options(secp256k1_precomputed PRIVATE -g0 -w)
