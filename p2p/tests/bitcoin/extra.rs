@@ -35,10 +35,12 @@ impl Search {
             config.binds = (2..12 + spare).map(|last| Bind::plain(address(last))).collect();
         });
         let tip = others.chain.mine(1);
-        let search = Self { seeker, others, clock: wall() };
+        let mut search = Self { seeker, others, clock: wall() };
         search.learn(&search.addresses()[..10]);
         until("all usual peers are found", || search.full() == 8 && search.block_relay() == 2);
         until("their block too", || search.seeker.has(tip));
+        // The node notes the new tip's time a moment later, which must be before a test moves the clock.
+        search.pass(Duration::ZERO);
         search
     }
 
@@ -125,9 +127,8 @@ fn a_stale_tip_makes_the_node_try_one_more_full_peer_and_let_one_go_again() {
     search.pass(16 * MINUTE);
     search.look();
     search.pass(16 * MINUTE);
-    search.look();
-    // The answer comes after the look was asked for.
-    search.seeker.handle.info();
+    // Before the look, the spare address could be taken for blocks only.
+    drop(search.finish_look(13));
     search.learn(&search.addresses()[10..]);
     until("one more is found", || search.full() == 9);
     assert_eq!(search.block_relay(), 2);
