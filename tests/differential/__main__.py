@@ -1,8 +1,9 @@
 """Random events on a quorum of three processes. After each, every wallet must agree with the chain, or rightly warn.
+At the end, the books of three shops must hold the chain's deposits.
 
 The oracle is the bitcoind that KEYLESS_BITCOIND names. With KEYLESS_WALLET_BITCOIND, that one is used instead, and also
 keeps a watch-only twin of the quorum's wallet. A seed fixes the events, but not keys, coin selection or races.
-Without --seeds or --only, two short runs meet every kind of event.
+Without --seeds or --only, three short runs meet every kind of event.
 """
 
 import argparse
@@ -23,7 +24,10 @@ import money
 import outages
 import pruning
 import scans
+import shop_events
+from checks import DAY_S
 from process import DEADLINE_S, Failure
+from shops import SHOP_NAMES
 from world import Programs, World
 
 Event = Callable[[World], object]
@@ -76,16 +80,30 @@ RARE: dict[Event, float] = {
     pruning.prune: 0.8,
     outages.repair: 1,
 }
-WEIGHTS = DAILY | RARE
+SHOPS: dict[Event, float] = {
+    shop_events.audit: 5,
+    shop_events.late_lease_for_poller: 1,
+    shop_events.cut_off_poller: 0.7,
+    shop_events.late_lease_for_script: 0.7,
+    shop_events.week_without_webhooks: 0.7,
+    shop_events.unload_while_notifying: 0.5,
+    shop_events.kill_while_notifying: 0.5,
+    shop_events.stop_while_notifying: 0.5,
+}
+WEIGHTS = DAILY | RARE | SHOPS
 BY_NAME = {event.__name__: event for event in WEIGHTS}
 
 
 def run(programs: Programs, options: argparse.Namespace, seed: int, events: list[Event]) -> bool:
     directory, began = Path(tempfile.mkdtemp(prefix=f"keyless-differential-{seed}-")), time.monotonic()
     with ExitStack() as cleanup:
-        world = World(programs, directory, cleanup, options.patience)
+        # Only a mock clock that is behind makes a deposit old by the real clock too.
+        now = int(time.time()) - (30 * DAY_S if seed % 3 == 2 else 0)
+        world = World(programs, directory, cleanup, options.patience, now)
         try:
-            world.set_up(customers=30 + 3 * len(events))
+            world.shops = [shop for shop in world.shops if shop.name in options.shops]
+            world.poller.confirmations = 6 if seed % 2 else 1
+            world.set_up(customers=30 + sum(shop_events.BURST if event in SHOPS else 3 for event in events))
             for step, event in enumerate(events, 1):
                 elapsed = time.monotonic() - began
                 world.trace.append(f"{step:5} {event.__name__} (height {world.chain.tip.height}, {elapsed:.1f} s)")
@@ -93,7 +111,7 @@ def run(programs: Programs, options: argparse.Namespace, seed: int, events: list
                 world.pass_time(10)
                 event(world)
                 world.check()
-            outages.gather(world)
+            shop_events.audit(world)
         except Exception as error:  # noqa: BLE001 (the report needs the events, whatever has failed)
             cause = str(error) if isinstance(error, Failure) else traceback.format_exc()
             print(
@@ -117,6 +135,7 @@ def main() -> int:
     parser.add_argument("--from", type=int, default=0, dest="first", help="the first seed (default: 0)")
     parser.add_argument("--events", type=int, default=200, help="events for each seed (default: 200)")
     parser.add_argument("--only", nargs="+", choices=BY_NAME, metavar="EVENT", help="run these events, in this order")
+    parser.add_argument("--shops", nargs="+", choices=SHOP_NAMES, default=SHOP_NAMES, help="audit only these shops")
     parser.add_argument("--jobs", type=int, default=3, help="runs at a time (default: 3)")
     parser.add_argument("--patience", type=float, default=DEADLINE_S, help="seconds that a difference may last")
     parser.add_argument("--verbose", action="store_true", help="also print the events of a run that passes")
@@ -127,13 +146,13 @@ def main() -> int:
         parser.error("set KEYLESS_BITCOIND to a bitcoind, such as the one that contrib/core builds")
     programs = Programs(options.programs.resolve() / "keylessd", Path(bitcoind), bool(with_wallet))
 
-    seeds = range(options.first, options.first + (options.seeds or (1 if options.only else 2)))
+    seeds = range(options.first, options.first + (options.seeds or (1 if options.only else 3)))
     if options.only:
         plans = [[BY_NAME[name] for name in options.only] for _ in seeds]
     elif options.seeds:
         plans = [Random(seed).choices([*WEIGHTS], [*WEIGHTS.values()], k=options.events) for seed in seeds]
     else:
-        plans = [[*DAILY], [money.pay, money.mine, *RARE]]
+        plans = [[*DAILY], [money.pay, money.mine, *RARE], [*SHOPS]]
     with ProcessPoolExecutor(options.jobs) as pool:
         results = list(pool.map(partial(run, programs, options), seeds, plans))
     print(f"{sum(results)} of {len(results)} runs passed")

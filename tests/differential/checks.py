@@ -70,6 +70,8 @@ class Inspection:
             self.check_history()
             expect(warnings or not self.held_in_doubt, f"dead transactions hold {self.held_in_doubt} without a warning")
             self.check_coins()
+            if not warnings:
+                self.check_cursor()
             can_be_helped = wallet.is_shared and any(n.is_running and n not in wallet.missed_by for n in wallet.holders)
             expect(not (warnings and can_be_helped) or self.held_in_doubt, f"a member has read the blocks: {warnings}")
             return self.check_statements()
@@ -82,6 +84,11 @@ class Inspection:
         if self.wallet.is_shared:
             types = [warning["type"] for warning in self.ask("getquoruminfo")["warning_details"]]
             expect("balance_uncertain" in types, "getquoruminfo lacks the warning of getwalletinfo")
+
+    def check_cursor(self) -> None:
+        """Without a warning, nothing holds back the cursor of `listsinceblock`."""
+        shown = self.ask("listsinceblock", self.chain.active[-2 - self.depth].hash, 1 + self.depth)["lastblock"]
+        expect(shown == self.chain.active[-1 - self.depth].hash, f"lastblock is {shown} at depth {self.depth}")
 
     def check_history(self) -> None:
         rows = {row["txid"]: row for row in self.ask("listhistory", ALL)["transactions"]}

@@ -117,12 +117,16 @@ def dead_joint(world: World) -> None:
     hear_of(world, kill_joint(world))
 
 
-def wide_lease(world: World) -> None:
-    """An address far beyond the others' look-ahead is paid."""
+def far_address(world: World) -> str:
+    """An address far beyond the others' look-ahead."""
     member, kind = world.anyone(), world.random.choice(ADDRESS_TYPES)
     world.ask(member, "keypoolrefill", WIDE_LEASE)
     addresses = member.batch([("getnewaddress", "", kind)] * (WIDE_LEASE - 1), world.shared.name)
-    tx = world.outsider.pay([world.output(address=world.hand_out(addresses[-1]))])
+    return world.hand_out(addresses[-1])
+
+
+def wide_lease(world: World) -> None:
+    tx = world.outsider.pay([world.output(address=far_address(world))])
     (world.broadcast if world.one_in(3) else world.confirm)(tx)
 
 
@@ -155,6 +159,8 @@ def back_up(world: World) -> None:
 
 
 def lose_wallets(world: World, members: list[Process]) -> None:
+    # Pending notifications are lost with a wallet.
+    world.audit()
     world.shared.missed_by.update(filter(is_pruned, members))
     for member in members:
         member.stop()

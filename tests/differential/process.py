@@ -4,6 +4,7 @@ import base64
 import http.client
 import json
 import select
+import signal
 import socket
 import subprocess
 import time
@@ -58,68 +59,11 @@ def eventually(attempt: Callable[[], T], seconds: float = DEADLINE_S) -> T:
         pause = min(pause * 1.5, 0.3)
 
 
-class Process:
-    def __init__(self, program: Path, directory: Path, keeps_alive: bool = True) -> None:
-        self.program, self.directory, self.name = program, directory, directory.name
-        self._child: subprocess.Popen[bytes] | None = None
-        self._reserved: list[socket.socket] = []
-        self._keeps_alive = keeps_alive
+class Client:
+    def __init__(self, name: str, port: int, keeps_alive: bool) -> None:
+        self.name, self.port, self._keeps_alive = name, port, keeps_alive
         # Connections that no thread is using.
         self._idle: list[http.client.HTTPConnection] = []
-        self.port = self.reserve_port()
-        directory.mkdir()
-        self.configure("regtest=1", "[regtest]", f"rpcport={self.port}", *OPTIONS)
-
-    def reserve_port(self) -> int:
-        """A bound socket lets the node listen on the port, and keeps others from getting it during a restart."""
-        holder = socket.socket()
-        holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        holder.bind(("127.0.0.1", 0))
-        self._reserved.append(holder)
-        return int(holder.getsockname()[1])
-
-    def configure(self, *lines: str) -> None:
-        with (self.directory / "bitcoin.conf").open("a") as file:
-            file.writelines(f"{line}\n" for line in lines)
-
-    def command(self, *options: str) -> list[str]:
-        return [str(self.program), f"-datadir={self.directory}", *options]
-
-    @property
-    def is_running(self) -> bool:
-        return self._child is not None
-
-    def start(self, *options: str) -> None:
-        """Returns when the node has connected the blocks on its disk, and loaded its mempool."""
-        output = self.directory / "output"
-        with output.open("w") as file:
-            child = self._child = subprocess.Popen(self.command(*options), stdout=file, stderr=file)
-
-        def ready() -> None:
-            if child.poll() is not None:
-                raise Failure(f"{self.name} does not start: {output.read_text()}")
-            try:
-                expect(self.call("getmempoolinfo")["loaded"], f"{self.name} is still loading its blocks")
-            # A node that is giving up its start answers without JSON.
-            except (OSError, ValueError, RpcError) as error:
-                raise Difference(f"{self.name} is not ready: {error}") from error
-
-        eventually(ready)
-
-    def stop(self) -> None:
-        while self._idle:
-            self._idle.pop().close()
-        if self._child:
-            self._child.terminate()
-            if status := self._child.wait(DEADLINE_S):
-                raise Failure(f"{self.name} has ended with status {status}")
-            self._child = None
-
-    def kill(self) -> None:
-        if self._child:
-            self._child.kill()
-            self._child.wait()
-            self._child = None
 
     def call(self, method: str, *args: Any, wallet: str | None = None, **named: Any) -> Any:
         params = {"args": args, **named} if named else args
@@ -157,6 +101,79 @@ class Process:
         if reply.get("error"):
             raise RpcError(self.name, method, reply["error"])
         return reply["result"]
+
+
+class Process(Client):
+    def __init__(self, program: Path, directory: Path, keeps_alive: bool = True) -> None:
+        self.program, self.directory = program, directory
+        self._child: subprocess.Popen[bytes] | None = None
+        self._is_paused = False
+        self._reserved: list[socket.socket] = []
+        super().__init__(directory.name, self.reserve_port(), keeps_alive)
+        directory.mkdir()
+        self.configure("regtest=1", "[regtest]", f"rpcport={self.port}", *OPTIONS)
+
+    def reserve_port(self) -> int:
+        """A bound socket lets the node listen on the port, and keeps others from getting it during a restart."""
+        holder = socket.socket()
+        holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        holder.bind(("127.0.0.1", 0))
+        self._reserved.append(holder)
+        return int(holder.getsockname()[1])
+
+    def configure(self, *lines: str) -> None:
+        with (self.directory / "bitcoin.conf").open("a") as file:
+            file.writelines(f"{line}\n" for line in lines)
+
+    def command(self, *options: str) -> list[str]:
+        return [str(self.program), f"-datadir={self.directory}", *options]
+
+    @property
+    def is_running(self) -> bool:
+        return self._child is not None and not self._is_paused
+
+    def start(self, *options: str) -> None:
+        """Returns when the node has connected the blocks on its disk, and loaded its mempool."""
+        output = self.directory / "output"
+        with output.open("w") as file:
+            child = self._child = subprocess.Popen(self.command(*options), stdout=file, stderr=file)
+
+        def ready() -> None:
+            if child.poll() is not None:
+                raise Failure(f"{self.name} does not start: {output.read_text()}")
+            try:
+                expect(self.call("getmempoolinfo")["loaded"], f"{self.name} is still loading its blocks")
+            # A node that is giving up its start answers without JSON.
+            except (OSError, ValueError, RpcError) as error:
+                raise Difference(f"{self.name} is not ready: {error}") from error
+
+        eventually(ready)
+
+    def stop(self) -> None:
+        while self._idle:
+            self._idle.pop().close()
+        if self._child:
+            self._child.terminate()
+            if status := self._child.wait(DEADLINE_S):
+                raise Failure(f"{self.name} has ended with status {status}")
+            self._child = None
+
+    def kill(self) -> None:
+        if self._child:
+            self._child.kill()
+            self._child.wait()
+            self._child = None
+
+    def pause(self) -> None:
+        """Freezes the process, with its connections open. It does not count as running until it resumes."""
+        assert self._child
+        self._child.send_signal(signal.SIGSTOP)
+        self._is_paused = True
+
+    def resume(self) -> None:
+        assert self._child
+        self._child.send_signal(signal.SIGCONT)
+        self._is_paused = False
 
 
 def introduce(members: Sequence[Process], threshold: int) -> list[str]:

@@ -85,7 +85,9 @@ def prune_while_away(world: World) -> None:
 def remedy(world: World) -> None:
     """The warning outlasts a restart. Once one member has the blocks again, all must be right."""
     world.shared.is_lost = True
+    newer = world.confirm(world.outsider.pay([world.output()]))
     world.check()
+    world.poller.demand_despite_warning(newer.coin(), world.patience_s)
     outages.send_one_away(world)
     scans.reindex_on(world, outages.choose(world), "-reindex")
 

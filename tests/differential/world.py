@@ -1,6 +1,5 @@
 """A 2-of-3 quorum of processes beside bitcoind, on one mock clock, and the steps that events are made of."""
 
-import time
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from itertools import pairwise
@@ -14,6 +13,7 @@ from checks import Inspection, Wallet, compare
 from outsider import Outsider
 from process import (
     Difference,
+    Failure,
     Process,
     RpcError,
     eventually,
@@ -21,6 +21,7 @@ from process import (
     introduce,
     wait_for_links,
 )
+from shops import Deposits, Notified, Poller, Shop, WebhookReceiver
 from twin import Twin
 
 ADDRESS_TYPES = ("legacy", "p2sh-segwit", "bech32", "bech32m")
@@ -50,12 +51,19 @@ class Era(NamedTuple):
 
 
 class World:
-    def __init__(self, programs: Programs, directory: Path, cleanup: ExitStack, patience_s: float) -> None:
-        self.random, self.patience_s, self.now = Random(0), patience_s, int(time.time())
+    def __init__(self, programs: Programs, directory: Path, cleanup: ExitStack, patience_s: float, now: int) -> None:
+        self.random, self.patience_s, self.now = Random(0), patience_s, now
         self.trace: list[str] = []
         # bitcoind may leave a request waiting for its 50 ms poll if it follows the last reply on a connection at once.
         self.core = Process(programs.bitcoind, directory / "bitcoind", keeps_alive=False)
         self.members = [Process(programs.keylessd, directory / f"member{index}") for index in range(3)]
+        # Each shop has a member to itself, so that one shop's calls cannot bring another its deposits.
+        self.notified = Notified(self.members[0], "shared", directory / "notified")
+        self.poller = Poller(self.members[1], "shared")
+        self.receiver = WebhookReceiver(self.members[2], "shared")
+        self.shops: list[Shop] = [self.poller, self.notified, self.receiver]
+        for shop in self.shops:
+            cleanup.callback(shop.close)
         for node in (self.core, *self.members):
             cleanup.callback(node.kill)
         if programs.has_wallet:
@@ -73,6 +81,8 @@ class World:
         self.watching = Wallet("watching", self.watched.__eq__, [*self.members])
         self.wallets = [self.shared, self.watching]
         self.addresses: list[str] = []
+        # The same addresses, by their scripts.
+        self.invoices: dict[bytes, str] = {}
         # The epoch of the members' backups, if they hold all keys, and the end of the leases that they record.
         self.backup_epoch: int | None = None
         self.backup_leases = 0
@@ -164,9 +174,11 @@ class World:
         return self.hand_out(self.ask(member, "getnewaddress", self.random.choice(LABELS), kind))
 
     def hand_out(self, address: str) -> str:
+        script = self.outsider.script_of(address)
         self.addresses.append(address)
+        self.invoices[script] = address
         if self.twin:
-            self.twin.watch([self.outsider.script_of(address)])
+            self.twin.watch([script])
         return address
 
     def output(self, value: int = 1_000_000, address: str | None = None) -> Output:
@@ -291,6 +303,26 @@ class World:
         """Waits until every loaded wallet keeps the rule."""
         depth, moment = self.random.choice((0, 1, 3, 10)), self.now - self.random.choice((0, 3600, 86_400))
         eventually(lambda: self._check_once(depth, moment), self.patience_s)
+        # The next event may prune a stale block that is still the cursor.
+        self.poller.poll()
+
+    def audit(self) -> None:
+        """Waits until the shops' books hold the chain's deposits, and reports each shop. Needs all members."""
+
+        def compare_books() -> None:
+            deposits = Deposits(self.truth(), self.invoices)
+            differences = {shop: shop.difference(deposits) for shop in self.shops}
+            lines = [
+                f"\n  shop {shop.name} on {shop.member.name}: {text}"
+                for shop, difference in differences.items()
+                for text in [difference or "its books are right", *shop.complaints]
+            ]
+            report = "".join(["the audit of the shops", *lines])
+            expect(not any(differences.values()), report)
+            if any(shop.complaints for shop in self.shops):
+                raise Failure(report)
+
+        eventually(compare_books, self.patience_s)
 
     def _check_once(self, depth: int, moment: int) -> None:
         mempool = self.settle()
