@@ -1,12 +1,32 @@
-# Builds the Debian package and installs it in a small image. From the top of the checkout:
+# Builds the Debian packages and installs them in small images. From the top of the checkout:
 #   docker build -f contrib/Dockerfile -t keyless .
+#   docker build -f contrib/Dockerfile --target bitcoind -t keyless:bitcoin .
+# The second image stands in for the common bitcoind images. node/docs/guides/regtest.md gives the build arguments for each.
 FROM rust:1-slim-bookworm AS build
 WORKDIR /src
 COPY . .
 RUN contrib/package --out /dist
 
-FROM debian:bookworm-slim
+# contrib/check-image reads this target's ARG, ENV and ENTRYPOINT lines.
+# It has no VOLUME, which would hide the shares in an anonymous volume if a compose file mounts a parent directory.
+FROM debian:bookworm-slim AS bitcoind
 COPY --from=build /dist/*.deb /tmp/
+# Health checks and scripts for the other images call curl and gosu.
+RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates curl gosu /tmp/*.deb \
+    && rm -r /var/lib/apt/lists/* /tmp/*.deb
+ARG BITCOIN_HOME=/home/bitcoin
+ARG BITCOIN_UID=101
+COPY contrib/image /tmp/image
+RUN /tmp/image/setup "$BITCOIN_HOME" "$BITCOIN_UID" && rm -r /tmp/image
+# Health checks and docker exec bypass the entrypoint. With this HOME they find the cookie, also as root.
+ENV HOME=$BITCOIN_HOME
+ENV BITCOIN_DATA=$BITCOIN_HOME/.bitcoin
+EXPOSE 8332 8333 18332 18333 18443 18444 38332 38333 48332 48333
+ENTRYPOINT ["/entrypoint.sh"]
+
+# The last target is the default.
+FROM debian:bookworm-slim AS keyless
+COPY --from=build /dist/keyless_*.deb /tmp/
 COPY contrib/compose-init /usr/local/bin/
 # HTTPS webhooks need ca-certificates.
 RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates /tmp/*.deb \
