@@ -27,12 +27,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::SystemTime;
 
-use bitcoin::{Network, Txid};
+use bitcoin::Network;
 use keyless_rpc::backend::Services;
 use keyless_rpc::json::Value;
 use keyless_rpc::server::Caller;
 use keyless_rpc::wallet::announced_request;
 use keyless_rpc::wallet::backend::ApprovalRequest;
+use keyless_wallet::WalletManager;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -82,9 +83,14 @@ impl Alerts {
         }
     }
 
-    pub fn transaction_changed(&self, wallet: &str, txid: Txid) {
+    pub fn announces_deposits(&self) -> bool {
+        self.transactions.is_some()
+    }
+
+    /// A wallet may have queued a transaction for the webhooks.
+    pub fn transaction_changed(&self) {
         if let Some(notices) = &self.transactions {
-            notices.send(Notice::Transaction(wallet.to_owned(), txid));
+            notices.send(Notice::Transaction);
         }
     }
 }
@@ -117,10 +123,15 @@ impl Announcer {
     }
 
     /// Starts the tasks. They may be aborted at any moment: the next start sends what is left.
-    pub fn start(self, services: Arc<Services>, runtime: &Handle) -> Result<JoinSet<()>, String> {
+    pub fn start(
+        self,
+        services: Arc<Services>,
+        wallets: Option<Arc<WalletManager>>,
+        runtime: &Handle,
+    ) -> Result<JoinSet<()>, String> {
         let Self { network, publisher, mut requests, webhooks } = self;
         let mut tasks = JoinSet::new();
-        let Some(wallets) = services.wallets.clone() else { return Ok(tasks) };
+        let Some(wallets) = wallets else { return Ok(tasks) };
         let caller = Arc::new(Caller::new(services, runtime.clone()).map_err(|error| error.to_string())?);
         let notices = webhooks.map(|(webhooks, notices, received)| {
             let watcher = Watcher::start(webhooks, caller.clone(), wallets, &mut tasks, runtime);

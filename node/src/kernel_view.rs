@@ -9,13 +9,14 @@ use bitcoin::bip158::BlockFilter;
 use bitcoin::consensus::{deserialize, serialize};
 use bitcoin::hashes::Hash;
 use bitcoin::p2p::message_filter::CFilter;
-use bitcoin::{Amount, Block, BlockHash, FeeRate, Network, OutPoint, Script, Transaction, TxOut, Txid};
+use bitcoin::{Amount, Block, BlockHash, Network, OutPoint, Script, Transaction, TxOut, Txid};
 use keyless_cosigner::env::chain::Chain;
 use keyless_durable as durable;
-use keyless_kernel::mempool::{Acceptance, RejectKind};
+use keyless_kernel::mempool::{Acceptance, EstimateBasis, RejectKind};
 use keyless_kernel::{Args, Kernel, KernelError, MempoolAncestry, RpcCall};
 use keyless_p2p::cosigners::SetupCode;
 use keyless_p2p::cosigners::address::Parts;
+use keyless_rpc::wallet::backend::FeeReason;
 use keyless_wallet::chain_view::{
     Ancestry, BlockFacts, BlockRef, ChainView, Estimate, MempoolEntry, MempoolRefusal, PoolMark, Tested, Utxo,
 };
@@ -59,11 +60,6 @@ fn or_empty<T: Default>(result: Result<T, KernelError>) -> T {
         tracing::debug!(target: "walletdb", %error, "the kernel did not answer");
         T::default()
     })
-}
-
-/// Rounds up: a fee a little too high is taken, one too low is not.
-fn fee_rate(sat_per_kvb: u64) -> FeeRate {
-    FeeRate::from_sat_per_kwu(sat_per_kvb.div_ceil(4))
 }
 
 impl Chain for KernelView {
@@ -255,16 +251,22 @@ impl ChainView for KernelView {
 
     fn estimate_fee(&self, target_blocks: u32, conservative: bool) -> Option<Estimate> {
         let target = u16::try_from(target_blocks).unwrap_or(u16::MAX);
-        let estimate = self.kernel.estimate_fee(target, conservative).ok()?;
-        Some(Estimate { fee_rate: fee_rate(estimate.sat_kvb?), blocks: estimate.blocks })
+        let (estimate, basis) = self.kernel.estimate_fee_with_basis(target, conservative).ok()?;
+        let reason = match basis? {
+            EstimateBasis::HalfTarget => FeeReason::HalfEstimate,
+            EstimateBasis::Target => FeeReason::FullEstimate,
+            EstimateBasis::DoubleTarget => FeeReason::DoubleEstimate,
+            EstimateBasis::LongerHorizon => FeeReason::Conservative,
+        };
+        Some(Estimate { rate: PerKvb(estimate.sat_kvb?), reason })
     }
 
-    fn mempool_min_fee(&self) -> FeeRate {
-        fee_rate(self.kernel.mempool_info().map_or(0, |info| info.min_fee_sat_kvb))
+    fn mempool_min_fee(&self) -> PerKvb {
+        PerKvb(self.kernel.mempool_info().map_or(0, |info| info.min_fee_sat_kvb))
     }
 
-    fn relay_min_fee(&self) -> FeeRate {
-        fee_rate(self.kernel.mempool_info().map_or(0, |info| info.min_relay_sat_kvb))
+    fn relay_min_fee(&self) -> PerKvb {
+        PerKvb(self.kernel.mempool_info().map_or(0, |info| info.min_relay_sat_kvb))
     }
 
     fn incremental_fee(&self) -> PerKvb {

@@ -50,7 +50,7 @@ impl Observer for Reporter {
     }
 
     fn transaction_changed(&self, wallet: &str, txid: Txid) {
-        self.alerts.transaction_changed(wallet, txid);
+        self.alerts.transaction_changed();
         self.feed.transaction_changed(wallet, txid);
     }
 }

@@ -45,6 +45,7 @@ const MIN_RELAY_FEE_HIGH: &str =
 const WALLETRBF_DEPRECATED: &str = "-walletrbf is deprecated and will be fully removed in the next release.";
 const DEFAULT_CONFIRM_TARGET: u32 = 6;
 const DEFAULT_KEPT_HISTORY: usize = 1_000;
+const DEFAULT_MAX_EXTRA_ECDSA_INPUTS: u32 = 8;
 const DEFAULT_KEYPOOL: u32 = 1_000;
 /// Number of addresses leased ahead for each derivation chain unless `-keypool` is set.
 const DEFAULT_LEASED: u32 = 20;
@@ -100,6 +101,7 @@ pub fn read(args: &Args, cosigning: &CosignerOptions) -> Result<WalletOptions, S
         client_version: format!("{CLIENT_VERSION_NUMBER} (Keyless {})", env!("CARGO_PKG_VERSION")),
         unnamed_by_default: !lists_wallets(args) && !load.is_empty(),
         load,
+        allow_unnamed: args.get_bool("-allowunnamedwallet", false),
         autoload: args.get_bool("-walletautoload", true),
         keypool: keypool.unwrap_or(DEFAULT_KEYPOOL),
         leased: keypool.map_or(DEFAULT_LEASED, |size| size.min(MAX_LEASED)),
@@ -110,6 +112,7 @@ pub fn read(args: &Args, cosigning: &CosignerOptions) -> Result<WalletOptions, S
         psbt_version: psbt_version(args)?,
         chain_limits: chain_limits(args),
         notify: args.get("-walletnotify").filter(|command| !command.is_empty()),
+        has_deposit_webhook: false,
         broadcast: args.get_bool("-walletbroadcast", true),
         spend_zero_conf_change: args.get_bool("-spendzeroconfchange", true),
         kept_history: kept_history(args)?,
@@ -122,6 +125,7 @@ pub fn read(args: &Args, cosigning: &CosignerOptions) -> Result<WalletOptions, S
         dust_relay_fee: fee_option(args, "-dustrelayfee", FeeRate(3_000))?,
         max_tx_fee,
         max_aps_fee,
+        max_extra_ecdsa_inputs: max_extra_ecdsa_inputs(args)?,
         identity: cosigning.identity.clone(),
         cosigners: cosigners(cosigning),
         networked: cosigning.port_at_start().is_some(),
@@ -310,6 +314,11 @@ fn max_aps_fee(args: &Args) -> Result<Option<Amount>, String> {
         return Ok(None);
     }
     amount_option(args, "-maxapsfee").map(|fee| Some(fee.unwrap_or(Amount::ZERO)))
+}
+
+fn max_extra_ecdsa_inputs(args: &Args) -> Result<u32, String> {
+    let Some(text) = args.get("-maxextraecdsainputs") else { return Ok(DEFAULT_MAX_EXTRA_ECDSA_INPUTS) };
+    text.trim().parse().map_err(|_| format!("Invalid -maxextraecdsainputs={text}: give a number of inputs, such as 8"))
 }
 
 fn max_tx_fee(args: &Args, min_relay_fee: FeeRate) -> Result<Amount, String> {

@@ -10,7 +10,8 @@
 //! | `manage` | createwallet, loadwallet, unloadwallet, listwallets, listwalletdir, getwalletinfo, setwalletflag |
 //! | `addresses`, `describe`, `groupings` | addresses, labels, getaddressinfo, keypoolrefill |
 //! | `coins`, `received` | balances, unspent, locks, what was received |
-//! | `history`, `entries` | transactions as lists, one, or since a block |
+//! | `history`, `entries` | transactions as lists, or one |
+//! | `since` | listsinceblock, acceptscangap |
 //! | `lookup`, `shared` | transactions and blocks from other members; receive requests, the origin of labels |
 //! | `rescan` | rescanblockchain, abortrescan |
 //! | `policy`, `oversight` | the signing policy; approvals, audit log, accusations |
@@ -79,6 +80,7 @@ mod reviewed;
 mod select;
 mod shared;
 mod signing;
+mod since;
 mod solving;
 mod spending;
 mod stuck;

@@ -7,6 +7,8 @@ mod approving;
 mod bad_days;
 #[path = "quorum/console.rs"]
 mod console;
+#[path = "quorum/cursor.rs"]
+mod cursor;
 #[path = "quorum/devnet.rs"]
 mod devnet;
 #[path = "quorum/guided.rs"]

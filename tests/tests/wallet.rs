@@ -13,10 +13,14 @@ mod client;
 mod coins;
 #[path = "wallet/descriptors.rs"]
 mod descriptors;
+#[path = "wallet/fees.rs"]
+mod fees;
 #[path = "wallet/libraries.rs"]
 mod libraries;
 #[path = "wallet/loading.rs"]
 mod loading;
+#[path = "wallet/notify.rs"]
+mod notify;
 #[path = "wallet/path_names.rs"]
 mod path_names;
 #[path = "wallet/payments.rs"]

@@ -5,7 +5,7 @@
 //! Owns: scripts and address leases, labels, wallet transactions and their states, locked coins, drafts, PSBTs.
 //! Refuses: private keys (it never sees one), clocks, sockets, randomness of its own. Signatures are asked for as
 //! [`signing::SigningItem`]s and put in place when the quorum has made them.
-//! Source: Bitcoin Core's `src/wallet` for behaviour, BIP32, BIP174, BIP371, BIP341; `bdk_coin_select` chooses coins.
+//! Source: Bitcoin Core's `src/wallet` for behaviour, BIP32, BIP174, BIP371, BIP341.
 //!
 //! | module | owns |
 //! | --- | --- |
@@ -16,6 +16,7 @@
 //! | [`ledger`] | all of them, their conflicts and spends; the archive of a [paged](Paging) wallet |
 //! | [`feed`] | what the node tells: blocks, mempool, reorganisations, rescans |
 //! | [`gaps`] | what has not been scanned |
+//! | [`notices`] | what `-walletnotify` and webhooks have yet to be told |
 //! | [`addresses`] | handing out addresses, labels |
 //! | [`balance`], [`coins`], [`history`], [`funding`] | questions about money |
 //! | [`groupings`] | which addresses the history shows to have one owner |
@@ -58,6 +59,7 @@ mod locking;
 pub mod locks;
 pub mod message;
 pub mod notes;
+pub mod notices;
 pub mod outbox;
 pub mod pool;
 pub mod psbt;
@@ -86,6 +88,7 @@ use self::labels::AddressBook;
 use self::ledger::Ledger;
 pub use self::load::Paging;
 use self::locks::Locks;
+use self::notices::Notices;
 use self::outbox::{Change, Origin};
 use self::pool::Pool;
 use self::requests::ReceiveRequest;
@@ -197,6 +200,7 @@ pub struct Wallet {
     /// What a restart begins from: committed only when the chainstate has flushed.
     best_block: Option<BlockId>,
     gaps: Gaps,
+    notices: Notices,
     scanning: Option<Scanning>,
     kept_balances: RefCell<KeptBalances>,
     /// What the disk did not take: written with the next change.
@@ -274,6 +278,7 @@ impl Wallet {
             storage,
             best_block: tip,
             gaps: Gaps::default(),
+            notices: Notices::default(),
             scanning: None,
             kept_balances: RefCell::default(),
             unwritten: Vec::new(),
@@ -472,6 +477,7 @@ impl Wallet {
         self.ledger.check_reads()?;
         let (changed, rows) = self.ledger.take_changes()?;
         writes.extend(rows);
+        writes.extend(self.notice_rows(changed.iter().copied())?);
         for txid in changed {
             writes.extend(self.share(Origin::Observed, Change::Transaction(txid))?);
         }

@@ -15,10 +15,14 @@ mod funding;
 mod imports;
 #[path = "wallet/ledger.rs"]
 mod ledger;
+#[path = "wallet/notices.rs"]
+mod notices;
 #[path = "wallet/paging.rs"]
 mod paging;
 #[path = "wallet/psbt.rs"]
 mod psbt;
+#[path = "wallet/selection.rs"]
+mod selection;
 #[path = "wallet/signing.rs"]
 mod signing;
 #[path = "wallet/spend.rs"]

@@ -47,6 +47,7 @@ constexpr unsigned SECRET{ANY | ArgsManager::SENSITIVE};
 
 const Option WALLET_OPTIONS[]{
     {"-addresstype", "What type of addresses to use (\"legacy\", \"p2sh-segwit\", \"bech32\", or \"bech32m\", default: \"bech32\")", ANY},
+    {"-allowunnamedwallet", "Let createwallet take the empty name, as older releases of Bitcoin Core do. A quorum of nodes still needs a name (default: 0)", ANY},
     {"-avoidpartialspends", "Group outputs by address, selecting many (possibly all) or none (default: 0)", ANY},
     {"-changetype", "What type of change to use (default: matched to the outputs of the transaction)", ANY},
     {"-consolidatefeerate=<amt>", "The maximum feerate (in BTC/kvB) at which transaction building may use more inputs than strictly necessary", ANY},
@@ -56,6 +57,7 @@ const Option WALLET_OPTIONS[]{
     {"-keylesswallet=<path>", "Like -wallet, but bitcoind ignores it. Use it in a configuration file that bitcoind also reads: bitcoind does not start if -wallet names a Keyless wallet", ANY | ArgsManager::NETWORK_ONLY},
     {"-keypool=<n>", "Number of scripts watched ahead for each descriptor, up to 1000000 (default: 1000). If set, also the number of addresses leased ahead from the quorum, up to 10000 (default: 20)", ANY},
     {"-maxapsfee=<n>", "Spend up to this amount in additional (absolute) fees (in BTC) if it allows the use of partial spend avoidance", ANY},
+    {"-maxextraecdsainputs=<n>", "Number of ECDSA inputs that coin selection may add beyond those that a payment needs, to avoid change or to consolidate while fees are low. Each takes the quorum time and traffic. Taproot inputs and watch-only wallets have no such limit (default: 8)", ANY},
     {"-maxtxfee=<amt>", "Maximum total fees (in BTC) to use in a single wallet transaction (default: 0.10)", ANY | ArgsManager::DEBUG_ONLY},
     {"-mintxfee=<amt>", "Fee rates (in BTC/kvB) smaller than this are considered zero fee for transaction creation (default: 0.00001)", ANY},
     {"-restoregap=<n>", "Number of unpaid addresses in a row that a member looks past once it has been restored by force, up to 1000000. A larger value starts a rescan (default: the last value used, at first 20000 per member and at most 160000)", ANY},

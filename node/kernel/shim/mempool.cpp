@@ -261,5 +261,7 @@ kl_buf kl_estimate_fee(int target, int conservative)
         out.boolean(known);
         if (known) out.u64(static_cast<uint64_t>(rate.GetFeePerK()));
         out.u32(static_cast<uint32_t>(calculation.returnedTarget));
+        static_assert(static_cast<int>(FeeReason::HALF_ESTIMATE) == 1 && static_cast<int>(FeeReason::CONSERVATIVE) == 4);
+        out.u32(static_cast<uint32_t>(calculation.reason));
     });
 }

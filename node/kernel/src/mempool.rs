@@ -168,6 +168,19 @@ pub struct MempoolInfo {
     pub sequence: u64,
 }
 
+/// The estimator takes the highest of these calculations: the first values of Core's `FeeReason`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum EstimateBasis {
+    /// 60 % confirm within half the target.
+    HalfTarget,
+    /// 85 % confirm within the target.
+    Target,
+    /// 95 % confirm within twice the target.
+    DoubleTarget,
+    /// Only a conservative estimate looks further back.
+    LongerHorizon,
+}
+
 /// An estimate of the fee policy estimator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FeeEstimate {
@@ -269,12 +282,29 @@ impl Kernel {
 
     /// `estimatesmartfee`'s estimate.
     pub fn estimate_fee(&self, target_blocks: u16, conservative: bool) -> Result<FeeEstimate, KernelError> {
+        Ok(self.estimate_fee_with_basis(target_blocks, conservative)?.0)
+    }
+
+    /// Like [`Self::estimate_fee`], with the calculation that gave the rate, if any did.
+    pub fn estimate_fee_with_basis(
+        &self,
+        target_blocks: u16,
+        conservative: bool,
+    ) -> Result<(FeeEstimate, Option<EstimateBasis>), KernelError> {
         let answer = Answer::new(ffi::kl_estimate_fee(c_int::from(target_blocks), c_int::from(conservative)));
         let mut f = answer.fields()?;
         let sat_kvb = f.option(|f| f.u64())?;
         // 1,000 vbytes are 4,000 weight units: sat/kvB over 4 is sat/kwu.
         let rate = sat_kvb.map(|rate| FeeRate::from_sat_per_kwu(rate.div_ceil(4)));
-        Ok(FeeEstimate { rate, sat_kvb, blocks: f.u32()? })
+        let estimate = FeeEstimate { rate, sat_kvb, blocks: f.u32()? };
+        let basis = match f.u32()? {
+            1 => Some(EstimateBasis::HalfTarget),
+            2 => Some(EstimateBasis::Target),
+            3 => Some(EstimateBasis::DoubleTarget),
+            4 => Some(EstimateBasis::LongerHorizon),
+            _ => None,
+        };
+        Ok((estimate, basis))
     }
 }
 

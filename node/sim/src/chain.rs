@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
-use bitcoin::{Amount, Block, BlockHash, FeeRate, Network, OutPoint, Script, ScriptBuf, Transaction, TxOut, Txid};
+use bitcoin::{Amount, Block, BlockHash, Network, OutPoint, Script, ScriptBuf, Transaction, TxOut, Txid};
 use keyless_cosigner::env::chain::Chain;
 use keyless_wallet::chain_view::{
     Ancestry, BlockFacts, BlockRef, ChainView, Estimate, MempoolEntry, MempoolRefusal, PoolMark, Tested, Utxo,
@@ -508,12 +508,12 @@ impl ChainView for FakeChain {
         None
     }
 
-    fn mempool_min_fee(&self) -> FeeRate {
-        FeeRate::from_sat_per_kwu(25)
+    fn mempool_min_fee(&self) -> PerKvb {
+        PerKvb(100)
     }
 
-    fn relay_min_fee(&self) -> FeeRate {
-        FeeRate::from_sat_per_kwu(25)
+    fn relay_min_fee(&self) -> PerKvb {
+        PerKvb(100)
     }
 
     fn incremental_fee(&self) -> PerKvb {

@@ -32,6 +32,7 @@ pub fn options(dir: &Path, identity: Identity) -> WalletOptions {
         wallets_fallback: None,
         client_version: "simulation".to_owned(),
         unnamed_by_default: false,
+        allow_unnamed: false,
         autoload: true,
         files: NodeFiles::new(dir),
         load: Vec::new(),
@@ -44,6 +45,7 @@ pub fn options(dir: &Path, identity: Identity) -> WalletOptions {
         psbt_version: PsbtVersion::default(),
         chain_limits: ChainLimits::default(),
         notify: None,
+        has_deposit_webhook: false,
         broadcast: true,
         spend_zero_conf_change: true,
         // Every scenario that spends a coin then reads and writes the archive.
@@ -57,6 +59,7 @@ pub fn options(dir: &Path, identity: Identity) -> WalletOptions {
         dust_relay_fee: FeeRate(3_000),
         max_tx_fee: Amount::from_sat(10_000_000),
         max_aps_fee: Some(Amount::ZERO),
+        max_extra_ecdsa_inputs: 8,
         identity,
         cosigners: Vec::new(),
         networked: false,

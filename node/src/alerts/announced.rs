@@ -9,7 +9,7 @@ use bitcoin::hex::DisplayHex as _;
 use keyless_rpc::json::Value;
 
 const VERSION: i64 = 1;
-/// Older things are neither announced nor remembered, so that a rescan or a restore does not replay the history.
+/// Older things are not remembered. Nor are they announced, but for a deposit that the wallet has only just found.
 pub const HORIZON_SECS: u64 = 7 * 86_400;
 /// Beyond this the oldest are forgotten.
 const MAX_SUBJECTS: usize = 20_000;

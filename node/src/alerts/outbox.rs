@@ -111,6 +111,11 @@ impl Outbox {
         self.added.notify_one();
     }
 
+    pub fn is_half_full(&self) -> bool {
+        let queue = self.queue();
+        queue.deliveries.len() > MAX_EVENTS / 2 || queue.bytes > MAX_BYTES / 2
+    }
+
     /// The oldest event, if the queue is over a limit.
     fn excess(&self) -> Option<u64> {
         let queue = self.queue();

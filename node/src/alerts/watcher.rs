@@ -1,7 +1,7 @@
 //! Finds events, by comparing the results of RPC methods with what has been announced, and puts them into the outboxes.
 //!
-//! Requests and deposits come as notices. Decisions, warnings and health are polled. An event is in the outboxes before it is
-//! recorded as announced, so a crash can repeat an event but not lose one.
+//! Requests come as notices, and deposits from each wallet's stored queue. Decisions, warnings and health are polled. An event is in
+//! the outboxes before it is recorded as announced or leaves that queue, so a crash can repeat an event but not lose one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -9,12 +9,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use bitcoin::Txid;
 use bitcoin::hashes::{Hash as _, sha256};
 use keyless_durable as durable;
 use keyless_rpc::json::Value;
 use keyless_rpc::server::Caller;
 use keyless_rpc::wallet::backend::{Health, Wallets, Warning, WarningKind};
+use keyless_wallet::{Undelivered, WalletManager};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -35,7 +35,7 @@ const HEALTH_SETTLES: Duration = Duration::from_secs(10);
 const BATCH: usize = 256;
 /// How many of the latest requests are polled for decisions.
 const POLLED_REQUESTS: u32 = 200;
-/// How many of a wallet's latest transactions are searched for missed deposits.
+/// How many of a wallet's latest transactions are searched for deposits when the webhooks first see it.
 const SEARCHED_TRANSACTIONS: u32 = 1_000;
 /// How far the time of a block, or of another member, may be ahead.
 const CLOCK_LEAD_SECS: u64 = 3 * 3_600;
@@ -43,8 +43,8 @@ const CLOCK_LEAD_SECS: u64 = 3 * 3_600;
 pub enum Notice {
     /// The row of a request that has begun to wait.
     Request(Value),
-    /// A transaction of this wallet is new or has changed.
-    Transaction(String, Txid),
+    /// A transaction of some wallet is new or has changed.
+    Transaction,
 }
 
 /// The webhooks, with their files opened.
@@ -82,11 +82,15 @@ impl Webhooks {
 pub struct Watcher {
     webhooks: Webhooks,
     caller: Arc<Caller>,
-    wallets: Arc<dyn Wallets>,
-    /// The loaded wallets that have been searched for missed events.
+    wallets: Arc<WalletManager>,
+    /// The loaded wallets that have been searched for missed requests.
     searched: BTreeSet<String>,
     /// Events that are not yet in the outboxes.
     found: Vec<Event>,
+    /// The wallets' notices that those events settle.
+    examined: Vec<Undelivered>,
+    /// `announced` has a change without an event.
+    is_unsaved: bool,
     /// Each loaded wallet's verdict in short, and since when it has held.
     verdicts: BTreeMap<String, (String, Instant)>,
 }
@@ -109,14 +113,15 @@ impl Watcher {
     pub fn start(
         webhooks: Webhooks,
         caller: Arc<Caller>,
-        wallets: Arc<dyn Wallets>,
+        wallets: Arc<WalletManager>,
         tasks: &mut JoinSet<()>,
         runtime: &Handle,
     ) -> Self {
         for outbox in &webhooks.outboxes {
             tasks.spawn_on(outbox.clone().deliver(webhooks.client.clone()), runtime);
         }
-        Self { webhooks, caller, wallets, searched: BTreeSet::new(), found: Vec::new(), verdicts: BTreeMap::new() }
+        let (searched, found, examined, verdicts) = Default::default();
+        Self { webhooks, caller, wallets, searched, found, examined, is_unsaved: false, verdicts }
     }
 
     /// `overflowed` is set whenever notices may have been lost.
@@ -127,21 +132,74 @@ impl Watcher {
                 self.poll(overflowed.swap(false, Ordering::Relaxed)).await;
                 next_poll = Instant::now() + POLL_INTERVAL;
             }
+            let has_more = self.takes_deposits() && self.deposits().await;
             self.store().await;
-            if tokio::time::timeout_at(next_poll, notices.recv_many(&mut batch, BATCH)).await == Ok(0) {
+            let until = if has_more { Instant::now() } else { next_poll };
+            if tokio::time::timeout_at(until, notices.recv_many(&mut batch, BATCH)).await == Ok(0) {
                 return;
             }
             for notice in batch.drain(..) {
-                match notice {
-                    Notice::Request(row) => self.request(row),
-                    Notice::Transaction(wallet, txid) => {
-                        for row in self.history(&wallet, Value::obj().with("txid", txid)).await {
-                            self.deposit(&wallet, row, unix_time().saturating_sub(HORIZON_SECS));
-                        }
-                    }
+                if let Notice::Request(row) = notice {
+                    self.request(row);
                 }
             }
         }
+    }
+
+    /// Looks at one batch of each wallet's changed transactions. Returns true if more may wait.
+    async fn deposits(&mut self) -> bool {
+        let mut has_more = false;
+        'wallets: for wallet in self.wallets.list() {
+            let Some(first_height) = self.first_height(&wallet).await else { continue };
+            let Some(changed) = self.wallets.loaded(&wallet).map(|loaded| loaded.undelivered(BATCH)) else { continue };
+            let txids = changed.txids();
+            for txid in &txids {
+                let filter = Value::obj().with("txid", *txid);
+                let Ok(found) = self.caller.call(Some(&wallet), "listhistory", vec![filter]).await else {
+                    continue 'wallets;
+                };
+                let newer_blocks = self.height().await.map_or(i64::MAX, |height| height - first_height);
+                for row in items(found.member("transactions")) {
+                    let is_history =
+                        row.member("confirmations").as_i64().is_some_and(|depth| depth > newer_blocks.max(0));
+                    self.deposit(
+                        &wallet,
+                        row.clone(),
+                        if is_history { unix_time().saturating_sub(HORIZON_SECS) } else { 0 },
+                    );
+                }
+            }
+            has_more |= txids.len() == BATCH;
+            self.examined.extend((!txids.is_empty()).then_some(changed));
+        }
+        has_more
+    }
+
+    async fn height(&self) -> Option<i64> {
+        self.call(None, "getblockcount", Vec::new()).await.as_i64()
+    }
+
+    /// Whether some webhook for deposits has room. If none has, they wait in the wallets, which drop nothing.
+    fn takes_deposits(&self) -> bool {
+        let mut outboxes = self.webhooks.outboxes.iter();
+        outboxes.any(|outbox| outbox.destination.topics.contains(&Topic::Deposit) && !outbox.is_half_full())
+    }
+
+    /// The node's height when the webhooks first saw a wallet. Deposits in later blocks are announced whatever their age. Earlier
+    /// ones are history, which an import or a new member does not replay.
+    async fn first_height(&mut self, wallet: &str) -> Option<i64> {
+        let subject = format!("wallet {wallet}");
+        if let Some(known) = self.webhooks.announced.get(&subject) {
+            return Some(known.state.parse().unwrap_or(0));
+        }
+        let height = self.height().await?;
+        // The wallet has queued nothing so far, as under an earlier release.
+        let oldest = self.webhooks.announced.since().max(unix_time().saturating_sub(HORIZON_SECS));
+        let rows = self.history(wallet, Value::obj().with("count", SEARCHED_TRANSACTIONS)).await;
+        rows.into_iter().rev().for_each(|row| self.deposit(wallet, row, oldest));
+        self.webhooks.announced.record(subject, Entry { state: height.to_string(), time: None, memo: Value::Null });
+        self.is_unsaved = true;
+        Some(height)
     }
 
     /// A call that fails, such as for a wallet without a share, lists nothing.
@@ -157,17 +215,9 @@ impl Watcher {
         let oldest = self.webhooks.announced.since().max(unix_time().saturating_sub(HORIZON_SECS));
         let loaded: BTreeSet<String> = self.wallets.list().into_iter().collect();
         let searched = std::mem::replace(&mut self.searched, loaded.clone());
-        let unsearched: Vec<&String> =
-            loaded.iter().filter(|name| has_missed_notices || !searched.contains(*name)).collect();
-        if has_missed_notices || !unsearched.is_empty() {
+        if has_missed_notices || !loaded.is_subset(&searched) {
             let rows = self.call(None, "listpendingapprovals", Vec::new()).await;
             items(&rows).iter().filter(|row| time_in(row, "asked") >= oldest).for_each(|row| self.request(row.clone()));
-        }
-        if self.webhooks.options.wants(Topic::Deposit) {
-            for wallet in unsearched {
-                let rows = self.history(wallet, Value::obj().with("count", SEARCHED_TRANSACTIONS)).await;
-                rows.into_iter().rev().for_each(|row| self.deposit(wallet, row, oldest));
-            }
         }
         if self.webhooks.options.wants(Topic::Decision) {
             for method in ["listpaymentrequests", "listchangerequests"] {
@@ -306,9 +356,11 @@ impl Watcher {
 
     /// Puts the found events into the outboxes, then records them as announced.
     async fn store(&mut self) {
-        if self.found.is_empty() {
+        let is_changed = std::mem::take(&mut self.is_unsaved) || !self.found.is_empty();
+        if !is_changed && self.examined.is_empty() {
             return;
         }
+        let examined = std::mem::take(&mut self.examined);
         let Webhooks { options, outboxes, announced, announced_file, .. } = &mut self.webhooks;
         let mut bodies = Vec::new();
         for event in self.found.drain(..) {
@@ -317,12 +369,13 @@ impl Watcher {
                 bodies.push((outbox.clone(), event.id.clone(), body));
             }
         }
-        let (path, contents) = (announced_file.clone(), announced.next_file(unix_time()));
+        let (path, contents) = (announced_file.clone(), is_changed.then(|| announced.next_file(unix_time())));
         let write = move || {
             bodies.into_iter().for_each(|(outbox, id, body)| outbox.push(&id, body));
-            if let Err(error) = durable::replace(&path, &[contents.as_bytes()]) {
+            if let Some(Err(error)) = contents.map(|contents| durable::replace(&path, &[contents.as_bytes()])) {
                 tracing::warn!(%error, "{} was not written: a restart may repeat webhooks", path.display());
             }
+            examined.into_iter().for_each(Undelivered::finish);
         };
         // Fails only while the runtime shuts down.
         let _ = tokio::task::spawn_blocking(write).await;

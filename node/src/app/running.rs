@@ -159,7 +159,8 @@ impl Node {
             Announcer::open(args.chain(), self.publisher.clone(), cosigning.webhooks.take()).map_err(&print)?;
         if !args.get_bool("-disablewallet", false) {
             self.kernel.init_message("Verifying wallet(s)…");
-            let options = wallet_options::read(args, &cosigning).map_err(&print)?;
+            let mut options = wallet_options::read(args, &cosigning).map_err(&print)?;
+            options.has_deposit_webhook = alerts.announces_deposits();
             if options.networked {
                 super::swap::warn_if_swappable();
             }
@@ -183,7 +184,8 @@ impl Node {
         self.start_network(args, runtime, network_config).map_err(&print)?;
         self.kernel.ready().map_err(|error| print(error.to_string()))?;
         // Alerts are built from RPC results, which exist only from here on.
-        self.alerts = announcer.start(self.services(args), runtime.handle()).map_err(&print)?;
+        self.alerts = announcer.start(self.services(args), self.wallets.clone(), runtime.handle()).map_err(&print)?;
+        self.wallets.iter().for_each(|wallets| wallets.set_serving(true));
         self.start_regtest(args, runtime)?;
         // A start reads more than it keeps.
         memory::give_back();
@@ -320,6 +322,7 @@ impl Node {
 
     /// Ends everything, in reverse order; the result is the exit code.
     pub fn stop(mut self, args: &Args, runtime: Runtime) -> i32 {
+        self.wallets.iter().for_each(|wallets| wallets.set_serving(false));
         self.mining.abort_all();
         runtime.block_on(self.alerts.shutdown());
         if let Some((_, server)) = &self.server {

@@ -160,7 +160,7 @@ impl ChainSync {
         match wallet.tip() {
             Some(tip) if tip.hash == block.header.prev_blockhash => {
                 let touched = wallet.block_connected(block, height, now)?;
-                self.ledger.notify_block(&wallet, &touched);
+                self.ledger.notify(&wallet, &touched);
                 drop(wallet);
                 self.forget_mined(block);
                 Ok(())
@@ -221,7 +221,7 @@ impl ChainSync {
 
     pub(crate) fn record_in_mempool(&self, wallet: &mut Wallet, transaction: &Transaction) -> Result<(), SyncError> {
         let touched = wallet.mempool_added(transaction, self.chain.now())?;
-        self.ledger.notify_mempool(wallet, &touched, Some(transaction));
+        self.ledger.notify(wallet, &touched);
         if wallet.ledger().concerns(transaction, wallet.keys()) {
             let mut cached = self.in_mempool.lock();
             cached.insert(transaction.compute_txid(), transaction.clone());
@@ -236,7 +236,7 @@ impl ChainSync {
         let Some(transaction) = cached.or(known) else { return Ok(()) };
         let reason = if reason == "conflict" { RemovalReason::Conflict } else { RemovalReason::Other };
         let touched = wallet.mempool_removed(&transaction, reason, self.chain.now())?;
-        self.ledger.notify_mempool(&wallet, &touched, (reason == RemovalReason::Conflict).then_some(&transaction));
+        self.ledger.notify(&wallet, &touched);
         // The conflicting block follows this event, unless a scan has read it before the ledger had the transaction.
         if reason == RemovalReason::Conflict
             && wallet.ledger().get(txid).is_some_and(TxRecord::is_inactive)

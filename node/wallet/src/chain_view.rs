@@ -6,7 +6,8 @@
 use std::sync::Arc;
 
 use bitcoin::bip158::BlockFilter;
-use bitcoin::{Amount, Block, BlockHash, FeeRate, OutPoint, Script, ScriptBuf, Transaction, Txid};
+use bitcoin::{Amount, Block, BlockHash, OutPoint, Script, ScriptBuf, Transaction, Txid};
+use keyless_rpc::wallet::backend::FeeReason;
 use tss_wallet::wallet::engine::ScriptEngine;
 use tss_wallet::wallet::spend::fees::FeeRate as PerKvb;
 
@@ -35,9 +36,9 @@ pub struct MempoolEntry {
 /// A fee estimate for a confirmation target.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Estimate {
-    pub fee_rate: FeeRate,
-    /// The confirmation target that the estimate applies to, in blocks.
-    pub blocks: u32,
+    pub rate: PerKvb,
+    /// Which of the estimator's calculations gave the rate.
+    pub reason: FeeReason,
 }
 
 /// The node's chain and mempool as wallets see them.
@@ -100,9 +101,9 @@ pub trait ChainView: Chain {
     /// Core's smart fee estimate.
     fn estimate_fee(&self, target_blocks: u32, conservative: bool) -> Option<Estimate>;
     /// The minimum fee rate that the mempool currently accepts.
-    fn mempool_min_fee(&self) -> FeeRate;
+    fn mempool_min_fee(&self) -> PerKvb;
     /// `-minrelaytxfee`.
-    fn relay_min_fee(&self) -> FeeRate;
+    fn relay_min_fee(&self) -> PerKvb;
     /// `-incrementalrelayfee`.
     fn incremental_fee(&self) -> PerKvb;
 

@@ -3,7 +3,7 @@
 use keyless_rpc::wallet::backend::{EstimateMode, FeeChoice, FeeReason};
 use tss_wallet::wallet::spend::fees::FeeRate;
 
-use crate::chain_view::ChainView;
+use crate::chain_view::{ChainView, Estimate};
 use crate::options::WalletOptions;
 
 /// The fee estimator's highest confirmation target, in blocks.
@@ -29,18 +29,20 @@ pub(crate) struct ChosenFee {
     pub reason: FeeReason,
 }
 
-fn per_kvb(rate: bitcoin::FeeRate) -> FeeRate {
-    FeeRate(rate.to_sat_per_kwu().saturating_mul(4))
-}
-
 /// Core's `GetRequiredFeeRate`.
 pub(crate) fn required(options: &WalletOptions, chain: &dyn ChainView) -> FeeRate {
-    options.min_fee.max(per_kvb(chain.relay_min_fee()))
+    options.min_fee.max(chain.relay_min_fee())
 }
 
-/// Core's `GetMinimumFeeRate`, with the checks that `CreateTransaction` makes on its result.
-pub(crate) fn choose(options: &WalletOptions, chain: &dyn ChainView, choice: FeeChoice) -> Result<ChosenFee, FeeError> {
-    let relay = per_kvb(chain.relay_min_fee());
+/// Core's `GetMinimumFeeRate`, with the checks that `CreateTransaction` makes on its result. Without a mode, the estimate is
+/// economical only if the payment `signals_rbf`.
+pub(crate) fn choose(
+    options: &WalletOptions,
+    chain: &dyn ChainView,
+    choice: FeeChoice,
+    signals_rbf: bool,
+) -> Result<ChosenFee, FeeError> {
+    let relay = chain.relay_min_fee();
     let required = options.min_fee.max(relay);
     match choice {
         FeeChoice::Rate { rate, override_min } => {
@@ -52,7 +54,8 @@ pub(crate) fn choose(options: &WalletOptions, chain: &dyn ChainView, choice: Fee
         }
         FeeChoice::Estimate { target, mode } => {
             let target = target.map_or(options.confirm_target, u32::from);
-            let mut chosen = estimate(options, chain, target, mode)?;
+            let conservative = mode == EstimateMode::Conservative || (mode == EstimateMode::Unset && !signals_rbf);
+            let mut chosen = estimate(options, chain, target, conservative)?;
             if required > chosen.rate {
                 chosen = ChosenFee { rate: required, reason: FeeReason::Required };
             }
@@ -65,20 +68,16 @@ fn estimate(
     options: &WalletOptions,
     chain: &dyn ChainView,
     target: u32,
-    mode: EstimateMode,
+    conservative: bool,
 ) -> Result<ChosenFee, FeeError> {
-    let conservative = mode == EstimateMode::Conservative;
     let mut chosen = match chain.estimate_fee(target, conservative) {
-        Some(estimate) => ChosenFee {
-            rate: per_kvb(estimate.fee_rate),
-            reason: if conservative { FeeReason::Conservative } else { FeeReason::FullEstimate },
-        },
+        Some(Estimate { rate, reason }) => ChosenFee { rate, reason },
         None => {
             let rate = options.fallback_fee.ok_or(FeeError::NoEstimate)?;
             ChosenFee { rate, reason: FeeReason::Fallback }
         }
     };
-    let floor = per_kvb(chain.mempool_min_fee());
+    let floor = chain.mempool_min_fee();
     if chosen.rate < floor {
         chosen = ChosenFee { rate: floor, reason: FeeReason::MempoolMin };
     }
@@ -87,6 +86,6 @@ fn estimate(
 
 /// Core's `GetDiscardRate`.
 pub(crate) fn discard_rate(options: &WalletOptions, chain: &dyn ChainView) -> FeeRate {
-    let estimated = chain.estimate_fee(HIGHEST_TARGET, false).map(|estimate| per_kvb(estimate.fee_rate));
+    let estimated = chain.estimate_fee(HIGHEST_TARGET, false).map(|estimate| estimate.rate);
     estimated.map_or(options.discard_fee, |rate| rate.min(options.discard_fee)).max(options.dust_relay_fee)
 }

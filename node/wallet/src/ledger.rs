@@ -3,24 +3,29 @@
 //! Owns the ledger's lock and the flag that marks the wallet as closed.
 
 mod notify;
+mod undelivered;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use bitcoin::{Block, OutPoint, Transaction, Txid};
+use bitcoin::{OutPoint, Transaction};
 use keyless_cosigner::env::Observer;
 use parking_lot::{Mutex, MutexGuard};
 use tss_wallet::WalletDb;
 use tss_wallet::wallet::Wallet;
 use tss_wallet::wallet::feed::Touched;
+use tss_wallet::wallet::notices::Consumer;
+
+use self::notify::Commands;
+pub use self::undelivered::Undelivered;
 
 /// The ledger of one loaded wallet, behind its lock.
 pub(crate) struct SharedLedger {
     name: String,
     db: Arc<WalletDb>,
-    wallet: Mutex<Wallet>,
+    wallet: Arc<Mutex<Wallet>>,
     /// `-walletnotify`.
-    notify_command: Option<String>,
+    commands: Option<Arc<Commands>>,
     observer: Arc<dyn Observer>,
     closed: AtomicBool,
 }
@@ -31,9 +36,13 @@ impl SharedLedger {
         db: Arc<WalletDb>,
         wallet: Wallet,
         notify_command: Option<String>,
+        is_node_serving: Arc<AtomicBool>,
         observer: Arc<dyn Observer>,
     ) -> Self {
-        Self { name, db, wallet: Mutex::new(wallet), notify_command, observer, closed: AtomicBool::new(false) }
+        let wallet = Arc::new(Mutex::new(wallet));
+        let commands = notify_command
+            .map(|template| Arc::new(Commands::new(template, name.clone(), Arc::downgrade(&wallet), is_node_serving)));
+        Self { name, db, wallet, commands, observer, closed: AtomicBool::new(false) }
     }
 
     pub(crate) fn name(&self) -> &str {
@@ -51,8 +60,15 @@ impl SharedLedger {
         wallet
     }
 
+    /// Calls reach the wallet from now on, so `-walletnotify` may run.
+    pub(crate) fn mark_loaded(&self) {
+        self.commands.iter().for_each(|commands| commands.set_loaded(true));
+        self.run_commands();
+    }
+
     /// Tells payments, scans and background work to stop.
     pub(crate) fn mark_closed(&self) {
+        self.commands.iter().for_each(|commands| commands.set_loaded(false));
         self.closed.store(true, Ordering::Release);
     }
 
@@ -60,47 +76,23 @@ impl SharedLedger {
         self.closed.load(Ordering::Acquire)
     }
 
-    /// Reports each changed transaction to the observer and to `-walletnotify`. `wallet` is the locked ledger.
+    /// Tells the observer of each changed transaction, and runs `-walletnotify` for the notices that the ledger has queued. `wallet`
+    /// is the locked ledger.
     pub(crate) fn notify(&self, wallet: &Wallet, touched: &Touched) {
-        self.tell_observer(touched);
-        self.run_command(wallet, touched);
-    }
-
-    /// Reports the changes of a mempool event. As in Core, `-walletnotify` runs only for `subject`, the transaction that
-    /// has arrived or that a block conflicts with, and not for one that was replaced or evicted.
-    pub(crate) fn notify_mempool(&self, wallet: &Wallet, touched: &Touched, subject: Option<&Transaction>) {
-        self.tell_observer(touched);
-        if let Some(subject) = subject.filter(|_| !touched.is_empty()) {
-            self.run_command(wallet, &(touched & &Touched::from([subject.compute_txid()])));
-        }
-    }
-
-    /// Reports the changes of a connected block. `-walletnotify` runs only for the transactions that it confirms.
-    pub(crate) fn notify_block(&self, wallet: &Wallet, touched: &Touched) {
-        self.tell_observer(touched);
-        let is_confirmed = |txid: &&Txid| wallet.ledger().get(txid).is_some_and(|record| record.is_confirmed());
-        self.run_command(wallet, &touched.iter().filter(is_confirmed).copied().collect());
-    }
-
-    fn tell_observer(&self, touched: &Touched) {
         touched.iter().for_each(|txid| self.observer.transaction_changed(&self.name, *txid));
+        self.commands.iter().for_each(|commands| commands.start(wallet));
     }
 
-    fn run_command(&self, wallet: &Wallet, touched: &Touched) {
-        if let Some(template) = self.notify_command.as_ref().filter(|_| !touched.is_empty()) {
-            notify::run(template, &self.name, wallet, touched);
-        }
+    /// Runs `-walletnotify` for the notices that wait.
+    pub(crate) fn run_commands(&self) {
+        self.commands.iter().for_each(|commands| commands.start(&self.lock()));
     }
 
-    /// Reports the changes that a rescan found in a block. As in Core, `-walletnotify` also runs for the block's
-    /// unchanged wallet transactions, so that an operator can replay missed notifications.
-    pub(crate) fn notify_rescanned(&self, wallet: &Wallet, block: &Block, mut touched: Touched) {
-        self.tell_observer(&touched);
-        if self.notify_command.is_some() {
-            let txids = block.txdata.iter().map(Transaction::compute_txid);
-            touched.extend(txids.filter(|txid| wallet.ledger().get(txid).is_some()));
-        }
-        self.run_command(wallet, &touched);
+    /// Takes up to `count` of the webhooks' notices, the oldest first.
+    pub(crate) fn undelivered(&self, count: usize) -> Undelivered {
+        let mut wallet = self.lock();
+        let notices = std::iter::from_fn(|| wallet.take_notice(Consumer::Webhook)).take(count).collect();
+        Undelivered { wallet: Arc::downgrade(&self.wallet), notices }
     }
 
     /// Recovers the database after a failed write, and syncs it if due. Labels of new addresses are written without a sync of their own.

@@ -19,7 +19,7 @@
 //! | `disk` | wallets on disk: names, locations, `wallet.dat` and the backup format |
 //! | `passphrase_file` | the files of `-walletpassphrasefile` |
 //! | `options` | the settings that all wallets share |
-//! | `ledger` | a loaded wallet's ledger, its lock and `-walletnotify` |
+//! | `ledger` | a loaded wallet's ledger, its lock, and its notices for `-walletnotify` and webhooks |
 //! | `prune_lock` | the locks that make pruning wait for the wallets |
 //! | `quorum` | a loaded wallet's share and quorum |
 //! | `gossip` | transactions for the other members' mempools |
@@ -94,6 +94,7 @@ pub use chain_view::ChainView;
 pub use disk::roots::Roots;
 pub use feed::{ChainFeed, FeedEvent};
 pub use imports::record::DescriptorRecord;
+pub use ledger::Undelivered;
 pub use loaded_wallet::LoadedWallet;
 pub use manager::{StartError, WalletManager};
 pub use options::{PortOptions, SetupOptions, WalletOptions};

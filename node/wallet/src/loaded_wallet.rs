@@ -1,6 +1,7 @@
 //! One loaded wallet, as the composition of its components. Each component owns its own state.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use keyless_cosigner::env::Environment;
@@ -21,7 +22,7 @@ use crate::disk::container::{ContainerError, Location};
 use crate::feed::{ChainFeed, FeedEvent, Queued};
 use crate::gossip::Gossip;
 use crate::imports::descriptors::Importer;
-use crate::ledger::SharedLedger;
+use crate::ledger::{SharedLedger, Undelivered};
 use crate::membership::Membership;
 use crate::options::WalletOptions;
 use crate::passphrase::Passphrase;
@@ -41,6 +42,8 @@ pub(crate) struct NodeServices {
     pub chain: Arc<dyn ChainView>,
     pub env: Environment,
     pub feed: ChainFeed,
+    /// Whether the node answers calls.
+    pub is_serving: Arc<AtomicBool>,
 }
 
 /// One loaded wallet.
@@ -68,9 +71,15 @@ pub struct LoadedWallet {
 
 impl LoadedWallet {
     pub(crate) fn new(node: &NodeServices, name: &str, db: Arc<WalletDb>, wallet: Wallet, keys: Option<Keys>) -> Self {
-        let NodeServices { options, chain, env, feed } = node.clone();
-        let ledger =
-            Arc::new(SharedLedger::new(name.to_owned(), db, wallet, options.notify.clone(), env.observer.clone()));
+        let NodeServices { options, chain, env, feed, is_serving } = node.clone();
+        let ledger = Arc::new(SharedLedger::new(
+            name.to_owned(),
+            db,
+            wallet,
+            options.notify.clone(),
+            is_serving,
+            env.observer.clone(),
+        ));
         let quorum = Arc::new(QuorumAccess::new(ledger.clone(), keys));
         let gossip = Arc::new(Gossip::new(ledger.clone(), quorum.clone()));
         let sync = Arc::new(ChainSync::new(ledger.clone(), chain.clone(), feed));
@@ -98,7 +107,7 @@ impl LoadedWallet {
         });
         let scanner = Arc::new(Scanner::new(sync.clone(), env.clone()));
         let importer = Importer::new(ledger.clone(), quorum.clone(), scanner.clone(), chain.clone(), env.clone());
-        let coverage = Arc::new(LeaseCoverage::new(ledger.clone(), quorum.clone()));
+        let coverage = Arc::new(LeaseCoverage::new(ledger.clone(), quorum.clone(), chain.clone()));
         let replicator = Replicator::new(ReplicationDependencies {
             ledger: ledger.clone(),
             quorum: quorum.clone(),
@@ -146,6 +155,11 @@ impl LoadedWallet {
         self.ledger.lock()
     }
 
+    /// Takes up to `count` of the transactions that the webhooks have yet to look at.
+    pub fn undelivered(&self, count: usize) -> Undelivered {
+        self.ledger.undelivered(count)
+    }
+
     /// Applies one chain event. Errors are logged: the wallet catches up at the next block.
     pub(crate) fn apply(&self, event: &Queued) {
         let result = match event {
@@ -164,7 +178,9 @@ impl LoadedWallet {
     /// Does the periodic work, each second and beside the chain events.
     pub(crate) fn maintain(&self) {
         self.ledger.sync_disk();
+        self.ledger.run_commands();
         self.scanner.maintain();
+        self.coverage.maintain();
         self.replicator.compare_scans();
         self.replicator.maintain();
         self.broadcaster.rebroadcast_if_due();

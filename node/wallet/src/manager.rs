@@ -126,7 +126,7 @@ impl WalletManager {
             member: LocalMember::new(options.clone(), chain.clone(), env.clone()),
             startup: StartupList::new(chain.clone(), options.unnamed_by_default),
             prune_lock: NodeLock::new(chain.clone()),
-            node: NodeServices { options, chain, env, feed: ChainFeed::default() },
+            node: NodeServices { options, chain, env, feed: ChainFeed::default(), is_serving: Arc::default() },
             tasks: Mutex::default(),
             startup_warnings: Mutex::default(),
             this: Weak::clone(this),
@@ -384,11 +384,21 @@ impl WalletManager {
             }
             wallets.push(status::snapshot(&wallet.ledger, self.node.chain.as_ref(), &keys));
         }
-        let warnings = loaded
-            .iter()
-            .map(|wallet| status::warning_kinds(&wallet.ledger, wallet.keys().as_ref(), &wallet.automatic_backup));
+        let warnings = loaded.iter().map(|wallet| {
+            status::warning_kinds(&wallet.ledger, &wallet.coverage, wallet.keys().as_ref(), &wallet.automatic_backup)
+        });
         let sessions = cosigners_in_use.iter().map(|cosigner| cosigner.sessions().len()).sum();
         Snapshot { sessions, wallets, warnings: warnings.collect() }
+    }
+
+    /// Says whether the node answers calls. `-walletnotify` runs only meanwhile.
+    pub fn set_serving(&self, is_serving: bool) {
+        self.node.is_serving.store(is_serving, std::sync::atomic::Ordering::Release);
+        self.registry
+            .names()
+            .iter()
+            .filter_map(|name| self.loaded(name))
+            .for_each(|wallet| wallet.ledger.run_commands());
     }
 
     pub fn loaded(&self, name: &str) -> Option<Arc<LoadedWallet>> {

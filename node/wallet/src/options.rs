@@ -12,6 +12,7 @@ use keyless_p2p::cosigners::{self, ChainId, Identity, Multiaddr, Names, SetupCod
 use keyless_rpc::wallet::backend::PsbtVersion;
 use tss_wallet::MemberId;
 use tss_wallet::wallet::keychain::AddressType;
+use tss_wallet::wallet::notices::Consumer;
 use tss_wallet::wallet::spend::fees::FeeRate;
 use tss_wallet::wallet::spend::mempool::ChainLimits;
 
@@ -34,6 +35,8 @@ pub struct WalletOptions {
     pub load: Vec<String>,
     /// The unnamed wallet is loaded because no wallets are listed.
     pub unnamed_by_default: bool,
+    /// `-allowunnamedwallet`.
+    pub allow_unnamed: bool,
     /// `-walletautoload`.
     pub autoload: bool,
     /// `-keypool`: the number of look-ahead scripts watched.
@@ -51,6 +54,8 @@ pub struct WalletOptions {
     pub chain_limits: ChainLimits,
     /// `-walletnotify`.
     pub notify: Option<String>,
+    /// Whether a webhook announces deposits.
+    pub has_deposit_webhook: bool,
     pub broadcast: bool,
     pub spend_zero_conf_change: bool,
     /// `-wallethistorycache`: how many settled transactions of a wallet stay in memory.
@@ -66,6 +71,8 @@ pub struct WalletOptions {
     pub max_tx_fee: Amount,
     /// `-maxapsfee`: the maximum extra fee paid to spend all coins of an address together. `None` disables the attempt.
     pub max_aps_fee: Option<Amount>,
+    /// `-maxextraecdsainputs`.
+    pub max_extra_ecdsa_inputs: u32,
     pub identity: Identity,
     /// The allow-list, from `-cosigner` and `addcosigner`.
     pub cosigners: Vec<MemberId>,
@@ -148,6 +155,12 @@ impl WalletOptions {
     /// after a restart without operator action.
     pub(crate) fn share_on_startup(&self, requested: Option<bool>) -> Option<bool> {
         requested.or(self.autoload.then_some(true))
+    }
+
+    /// Who is told of changed transactions.
+    pub(crate) fn consumers(&self) -> Vec<Consumer> {
+        let command = self.notify.as_ref().map(|_| Consumer::Command);
+        command.into_iter().chain(self.has_deposit_webhook.then_some(Consumer::Webhook)).collect()
     }
 
     /// Whether the wallets directory holds the wallet without a name.

@@ -128,8 +128,12 @@ impl Replicator {
             topics::publish_changes(&mut step, Origin::User, usize::MAX)?;
             work(&mut step).and_then(|value| offer_due(&mut step).map(|()| value))
         });
+        // Another member's abandonment, or its proof of a conflict, is news for `-walletnotify` too.
+        let queued = wallet.repeat_notices(touched.iter().copied());
         ledger.notify(&wallet, &touched);
-        Ok((result?, follow_up))
+        let value = result?;
+        queued?;
+        Ok((value, follow_up))
     }
 
     /// Restores the coin locks that other members hold. Must run before the wallet's first payment.

@@ -4,6 +4,7 @@
 //! [`RpcError`]. No other module knows an RPC error code.
 
 pub(crate) mod changes;
+mod cursor;
 mod errors;
 mod guarded;
 mod handle;

@@ -8,6 +8,7 @@ use tss_wallet::wallet::keychain::ChainId;
 
 use crate::backup::automatic::AutomaticBackup;
 use crate::backup::last_backup;
+use crate::chain_sync::coverage::LeaseCoverage;
 use crate::chain_view::ChainView;
 use crate::health::absence;
 use crate::health::members::Members;
@@ -72,8 +73,13 @@ pub(crate) fn snapshot(ledger: &SharedLedger, chain: &dyn ChainView, keys: &Keys
 }
 
 /// Collects the types of one wallet's warnings.
-pub(crate) fn warning_kinds(ledger: &SharedLedger, keys: Option<&Keys>, automatic: &AutomaticBackup) -> WalletWarnings {
-    let kinds = warnings::of_wallet(ledger, keys, automatic).iter().map(|warning| warning.kind).collect();
+pub(crate) fn warning_kinds(
+    ledger: &SharedLedger,
+    coverage: &LeaseCoverage,
+    keys: Option<&Keys>,
+    automatic: &AutomaticBackup,
+) -> WalletWarnings {
+    let kinds = warnings::of_wallet(ledger, coverage, keys, automatic).iter().map(|warning| warning.kind).collect();
     WalletWarnings { name: ledger.name().to_owned(), kinds }
 }
 

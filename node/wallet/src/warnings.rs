@@ -16,20 +16,27 @@ use tss_wallet::text::escape_controls;
 
 use crate::backup::automatic::AutomaticBackup;
 use crate::backup::{last_backup, paper, sets};
+use crate::chain_sync::coverage::LeaseCoverage;
 use crate::health::{absence, rules, write_failure};
 use crate::ledger::SharedLedger;
 use crate::quorum::Keys;
 use crate::{chain_sync, fallback, retirement};
 
 /// All warnings of a wallet, the most urgent first. Asks no other member.
-pub(crate) fn of_wallet(ledger: &SharedLedger, keys: Option<&Keys>, automatic: &AutomaticBackup) -> Vec<Warning> {
+pub(crate) fn of_wallet(
+    ledger: &SharedLedger,
+    coverage: &LeaseCoverage,
+    keys: Option<&Keys>,
+    automatic: &AutomaticBackup,
+) -> Vec<Warning> {
     let own_disk = write_failure(ledger, keys).map(|failure| {
         let mut warning = Warning::new(WarningKind::DiskUnwritable, format!("On this node, {failure}."));
         warning.members.extend(keys.map(|keys| peer_name(&keys.quorum.core().me())));
         warning.reason = Some(failure.cause().to_owned());
         warning
     });
-    let balance = chain_sync::warning::raised(&ledger.lock());
+    let awaited = coverage.awaited_members();
+    let balance = chain_sync::warning::raised(&ledger.lock(), awaited);
     let Some(keys @ Keys { quorum, share_state }) = keys else { return own_disk.into_iter().chain(balance).collect() };
     let me = quorum.core().me();
     let mut warnings = freezes(keys);

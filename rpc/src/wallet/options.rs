@@ -3,6 +3,7 @@
 //! Source: Core's `FundTransaction` of `wallet/rpc/spend.cpp`: the same checks in the same order, the same texts.
 
 use bitcoin::Network;
+use tss_wallet::wallet::record::TRUC_VERSION;
 use tss_wallet::wallet::spend::TRUC_MAX_WEIGHT;
 
 use crate::amount;
@@ -18,7 +19,6 @@ use super::solving;
 const MIN_INPUT_WEIGHT: i64 = 165;
 /// Heaviest transaction that is relayed.
 const MAX_STANDARD_TX_WEIGHT: i64 = 400_000;
-const TRUC_VERSION: i32 = 3;
 
 /// Every option that any of the three knows, in Core's (alphabetical) order.
 const KNOWN: &[(&str, MemberType)] = &[

@@ -150,7 +150,7 @@ pub(super) async fn send(ctx: Ctx, args: Args) -> RpcResult {
         add_inputs: inputs.is_empty(),
         inputs,
         rbf,
-        lock_time: options.find("locktime").filter(|value| !value.is_null()).map(|_| lock_time),
+        lock_time: options.find("locktime").map(|_| lock_time),
         version: params::tx_version(args.opt_int::<i64>(5)?.unwrap_or(2))?,
         ..SpendRequest::default()
     };

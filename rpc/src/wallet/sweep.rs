@@ -4,9 +4,10 @@
 
 use std::collections::BTreeSet;
 
-use bitcoin::OutPoint;
 use bitcoin::absolute::LockTime;
-use tss_wallet::wallet::spend::fees::FeeRate as Rate;
+use bitcoin::{Amount, OutPoint};
+use rand::seq::SliceRandom;
+use tss_wallet::wallet::spend::fees::{FeeRate as Rate, money};
 use tss_wallet::wallet::spend::lock_time::{against_fee_sniping, is_tip_current};
 use tss_wallet::wallet::spend::sweep::{NamedCoin, Reach, Sweep, SweepCoin, SweepError, SweepParams, SweepRecipient};
 
@@ -43,6 +44,7 @@ pub(super) async fn sendall(ctx: Ctx, args: Args) -> RpcResult {
     let settings = wallet.settings();
     let dust_rate = Rate(settings.dust_relay_rate.sat_per_kvb);
     let terms = SweepParams { version, rate: Rate(rate.sat_per_kvb), max_fee: settings.max_tx_fee, dust_rate };
+    let mut warnings = None;
     let sweep = if asked.find("inputs").is_some() {
         select::query(wallet.as_ref(), |ledger| {
             let named =
@@ -51,7 +53,11 @@ pub(super) async fn sendall(ctx: Ctx, args: Args) -> RpcResult {
         })??
     } else {
         let reach = if asked.member("send_max").as_bool().unwrap_or(false) { Reach::Economic } else { Reach::All };
-        let coins = select::query(wallet.as_ref(), |ledger| all_coins(ledger, &filter))?;
+        let (mut coins, left) =
+            select::query(wallet.as_ref(), |ledger| (all_coins(ledger, &filter), reused_coins_left(ledger, &filter)))?;
+        // The ledger's order would mark the transaction as this wallet's.
+        coins.shuffle(&mut rand::thread_rng());
+        warnings = left.map(|text| Value::arr([text]));
         Sweep::of_wallet(terms, coins, reach, rbf, |txid| wallet.ancestry(txid).is_some_and(|found| found.count > 1))
     };
     let lock_time = match asked.find("locktime") {
@@ -70,10 +76,12 @@ pub(super) async fn sendall(ctx: Ctx, args: Args) -> RpcResult {
     if asked.member("lock_unspents").as_bool().unwrap_or(false) {
         wallet.lock_coins(&coins, false).await?;
     }
-    if is_sent_at_once(wallet.as_ref(), &asked) {
-        return Ok(Value::obj().with("txid", wallet.send_built(tx).await?).with("complete", true));
-    }
-    finish(wallet.as_ref(), tx, &asked).await
+    let result = if is_sent_at_once(wallet.as_ref(), &asked) {
+        Value::obj().with("txid", wallet.send_built(tx).await?).with("complete", true)
+    } else {
+        finish(wallet.as_ref(), tx, &asked).await?
+    };
+    Ok(result.with_opt("warnings", warnings))
 }
 
 /// The recipients as outputs of zero or of what was given, and the names of those without an amount.
@@ -164,6 +172,19 @@ fn all_coins(ledger: &dyn Ledger, filter: &UnspentFilter) -> Vec<SweepCoin> {
         confirmations: coin.confirmations,
     });
     coins.collect()
+}
+
+/// Says what `avoid_reuse` keeps out of a sweep. Core would spend it.
+fn reused_coins_left(ledger: &dyn Ledger, filter: &UnspentFilter) -> Option<String> {
+    let all = filter.avoid_reuse.then(|| ledger.unspent(&UnspentFilter { avoid_reuse: false, ..filter.clone() }))?;
+    let left: Amount = all.iter().filter(|coin| coin.reused).map(|coin| coin.amount).sum();
+    (left > Amount::ZERO).then(|| {
+        format!(
+            "{} BTC on reused addresses was left, because the wallet has the flag avoid_reuse. To spend it, name its coins \
+             in inputs.",
+            money(left)
+        )
+    })
 }
 
 /// The lock time against fee sniping, if the chain is current.

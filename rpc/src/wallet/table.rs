@@ -21,6 +21,7 @@ pub(crate) const GROUPS: &[Group] = &[
     ("Receive requests and label origins", super::shared::METHODS),
     ("Balances and coins", coins::METHODS),
     ("Transaction history", history::METHODS),
+    ("Transaction history", super::since::METHODS),
     ("Books", super::books::METHODS),
     ("Payments", spending::METHODS),
     ("Reviewed payments", super::recipients::METHODS),

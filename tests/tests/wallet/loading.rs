@@ -158,3 +158,14 @@ fn a_backup_from_a_branch_that_the_node_never_saw_finds_the_payments_of_its_chai
     second.call("restorewallet", json!(["w", backup]));
     assert_eq!(second.call("getwalletinfo", json!([]))["txcount"], 3);
 }
+
+#[test]
+fn the_unnamed_wallet_is_created_only_by_option_and_loads_at_the_next_start() {
+    Daemon::start_new(Options::keyless()).fail("createwallet", json!([""])).assert_is(-8, "empty");
+    let mut node = Daemon::start_new(Options::keyless().conf("keypool=1").arg("-allowunnamedwallet"));
+    node.call("createwallet", json!([""]));
+    node.mine(101, node.call("getnewaddress", json!([])));
+    node.restart();
+    assert_eq!(node.call("listwallets", json!([])), json!([""]));
+    assert!(node.call("sendtoaddress", json!({"address": AWAY, "amount": 1, "fee_rate": 2})).is_string());
+}

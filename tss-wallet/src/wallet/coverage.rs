@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use bdk_chain::BlockId;
 use bitcoin::BlockHash;
 use serde::{Deserialize, Serialize};
 
@@ -117,6 +118,12 @@ impl Wallet {
     /// The height from which a lease that the wallet does not know may have been paid. `None` if the wallet is not shared.
     pub fn leases_known_height(&self) -> Option<u32> {
         Some(self.sharing.as_ref()?.coverage.checkpoint.height.saturating_sub(REORG_MARGIN))
+    }
+
+    /// The last block at which the wallet knew of every lease, unless a reorganization has replaced it.
+    pub fn leases_known_block(&self) -> Option<BlockId> {
+        let Checkpoint { height, hash, .. } = self.sharing.as_ref()?.coverage.checkpoint;
+        Some(BlockId { height, hash: hash? })
     }
 
     /// The blocks that replace those above a height may pay leases made after the checkpoint. Returns the row to store.

@@ -191,6 +191,9 @@ impl Wallet {
         if reason == RemovalReason::Conflict && !is_decided {
             writes = self.take_tx(tx, inactive, Arrival::Live { now }, &mut touched)?;
         }
+        if reason == RemovalReason::Conflict && touched.contains(&txid) {
+            self.queue_notices(txid, false);
+        }
         touched.extend(self.ledger.drop_mempool_conflicts(tx, txid));
         self.store_changes(writes, Durability::Replayable)?;
         Ok(touched)
@@ -386,6 +389,7 @@ impl Wallet {
         let (txid, changed) = self.ledger.put(tx, state, arrival, &mut self.keys);
         if changed {
             touched.insert(txid);
+            self.queue_notices(txid, new);
         }
         if !new {
             return Ok(writes);

@@ -4,6 +4,7 @@
 //! Whatever widens the scripts or moves the tip opens a gap here, in the same write. The wallet's owner closes gaps by feeding
 //! blocks to [`Wallet::scan_block`].
 
+mod cursor;
 mod doubts;
 mod heights;
 mod review;
@@ -14,6 +15,7 @@ use bdk_chain::BlockId;
 use bitcoin::{Block, BlockHash, Txid};
 use serde::{Deserialize, Serialize};
 
+use self::cursor::Accepted;
 use self::doubts::DueCheck;
 pub use self::doubts::{Check, Doubt, Doubts};
 pub use self::heights::Heights;
@@ -57,6 +59,7 @@ pub struct Gaps {
     review: Option<Review>,
     due_check: Option<DueCheck>,
     doubts: Doubts,
+    accepted: Accepted,
 }
 
 /// What a scan has of a block.
@@ -76,7 +79,7 @@ impl Gaps {
             // Earlier releases left gaps without a record.
             None => Stored { check: Some(Check::Everything), ..Stored::default() },
         };
-        let mut gaps = Self { stored, ..Self::default() };
+        let mut gaps = Self { stored, accepted: Accepted::load(rows)?, ..Self::default() };
         if let Some(check) = gaps.stored.check {
             gaps.require_check(check);
         }
@@ -101,7 +104,7 @@ impl Gaps {
     pub(super) fn take_rows(&mut self) -> Result<impl Iterator<Item = Write> + use<>, StorageError> {
         let row = std::mem::take(&mut self.is_dirty).then(|| self.row()).transpose()?;
         let deletion = || Write { table: Table::Meta, key: OWED_KEY.to_vec(), value: None };
-        Ok(row.into_iter().chain(std::mem::take(&mut self.has_owed_row).then(deletion)))
+        Ok(row.into_iter().chain(std::mem::take(&mut self.has_owed_row).then(deletion)).chain(self.accepted.take_row()))
     }
 
     fn edit(&mut self) -> &mut Stored {
@@ -244,7 +247,9 @@ impl Wallet {
         if !is_missing {
             self.gaps.is_dirty |= self.gaps.stored.missing.remove(&(height..=height));
         } else if extends || is_unread {
-            self.gaps.edit().missing.insert(height);
+            if self.gaps.edit().missing.insert(height) {
+                self.gaps.accepted.end_below(height);
+            }
             self.gaps.require_check(Check::Everything);
         }
         match content {
@@ -307,6 +312,9 @@ impl Wallet {
         }
         let touched: Touched = stale.iter().map(|(txid, _)| *txid).collect();
         self.ledger.dormant.extend(&touched);
+        if self.gaps.replay_until().is_none() {
+            touched.iter().for_each(|txid| self.queue_notices(*txid, false));
+        }
         self.store_and_archive(writes).map(|()| touched)
     }
 }

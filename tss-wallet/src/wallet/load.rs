@@ -107,6 +107,7 @@ impl Wallet {
             storage,
             best_block,
             gaps: Gaps::load(&rows)?,
+            notices: Default::default(),
             scanning: None,
             kept_balances: RefCell::default(),
             unwritten: Vec::new(),

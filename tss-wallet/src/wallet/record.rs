@@ -93,7 +93,7 @@ impl Funding {
 }
 
 /// The version of transactions that the mempool keeps in pairs (BIP431).
-pub(crate) const TRUC_VERSION: i32 = 3;
+pub const TRUC_VERSION: i32 = 3;
 
 impl TxRecord {
     pub fn confirmed(&self) -> Option<&BlockPosition> {

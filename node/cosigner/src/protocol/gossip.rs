@@ -44,6 +44,13 @@ pub fn ask(cx: Gossip<'_>, share_state: &EpochState) {
             member,
             &Message::AskGossip,
         );
+    }
+    compare_leases(cx, share_state);
+}
+
+/// Asks the connected members for their address high-water marks. The host hears of each answer.
+pub fn compare_leases(cx: Gossip<'_>, share_state: &EpochState) {
+    for member in share_state.others().filter(|member| cx.peers.is_online(member)) {
         cx.spawn(async move |cx| address_lease::exchange_status(cx, member).await);
     }
 }

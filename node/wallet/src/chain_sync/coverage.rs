@@ -1,41 +1,143 @@
 //! When a member knew of every lease. The ledger opens a gap from there for a lease that it learns of later.
 //!
-//! Owns the checkpoints at which each other member last reported its leases.
+//! Owns the checkpoints at which each other member last reported its leases, and whether such reports are overdue.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use bitcoin::BlockHash;
+use keyless_cosigner::env::Instant;
+use keyless_cosigner::protocol::gossip;
+use keyless_cosigner::{Cosigner, EpochState};
 use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::timeout;
 use tss_wallet::MemberId;
 use tss_wallet::wallet::coverage::Checkpoint;
 
+use crate::chain_sync::locate::is_active;
+use crate::chain_view::ChainView;
 use crate::database::DatabaseError;
 use crate::ledger::SharedLedger;
-use crate::quorum::QuorumAccess;
+use crate::quorum::{Keys, Quorum, QuorumAccess};
+
+/// How long a call waits for the other members' reports.
+const REPORT_WAIT: Duration = Duration::from_secs(3);
+/// The pause before the members are asked again at the same block.
+const ASK_AGAIN: Duration = Duration::from_secs(1);
+/// How long too few members may be connected before the wallet warns, so that a restart raises no alarm.
+const ALONE_GRACE: Duration = Duration::from_secs(10);
+
+struct Report {
+    member: MemberId,
+    checkpoint: Checkpoint,
+    received: Instant,
+}
+
+#[derive(Default)]
+struct State {
+    /// One for each member, the latest last.
+    reports: Vec<Report>,
+    asked: Option<(BlockHash, Instant)>,
+    alone_since: Option<Instant>,
+    /// Since when reports are overdue. Only later ones end that.
+    overdue_since: Option<Instant>,
+}
 
 pub(crate) struct LeaseCoverage {
     ledger: Arc<SharedLedger>,
     quorum: Arc<QuorumAccess>,
-    /// One for each member, the latest last.
-    reports: Mutex<Vec<(MemberId, Checkpoint)>>,
+    chain: Arc<dyn ChainView>,
+    state: Mutex<State>,
+    reported: Notify,
+}
+
+/// Any t members have granted each lease, so this member and n − t others together know them all.
+fn others_needed(share: &EpochState) -> usize {
+    share.members().len().saturating_sub(share.threshold().into())
 }
 
 impl LeaseCoverage {
-    pub(crate) fn new(ledger: Arc<SharedLedger>, quorum: Arc<QuorumAccess>) -> Self {
-        Self { ledger, quorum, reports: Mutex::default() }
+    pub(crate) fn new(ledger: Arc<SharedLedger>, quorum: Arc<QuorumAccess>, chain: Arc<dyn ChainView>) -> Self {
+        Self { ledger, quorum, chain, state: Mutex::default(), reported: Notify::new() }
     }
 
-    /// Notes that the ledger watches every lease that a member knows. Any t members have granted each lease, so this member
-    /// and n − t others together know them all.
+    /// Notes that the ledger watches every lease that a member knows.
     pub(crate) fn leases_compared(&self, member: MemberId) -> Result<(), DatabaseError> {
         let Some(keys) = self.quorum.keys() else { return Ok(()) };
-        let needed = keys.share_state.members().len().saturating_sub(keys.share_state.threshold().into()).max(1);
         let mut wallet = self.ledger.lock();
-        let mut reports = self.reports.lock();
-        reports.retain(|(other, _)| *other != member && keys.share_state.index_of(other).is_some());
-        reports.push((member, wallet.checkpoint()));
-        if let Some((_, checkpoint)) = reports.iter().rev().nth(needed - 1) {
-            wallet.confirm_checkpoint(checkpoint.clone())?;
+        let mut state = self.state.lock();
+        let State { reports, overdue_since, .. } = &mut *state;
+        reports.retain(|report| report.member != member && keys.share_state.index_of(&report.member).is_some());
+        reports.push(Report { member, checkpoint: wallet.checkpoint(), received: Instant::now() });
+        // A member that was restored from a backup needs one report even if it has granted every lease.
+        if let Some(report) = reports.iter().rev().nth(others_needed(&keys.share_state).saturating_sub(1)) {
+            overdue_since.take_if(|since| *since <= report.received);
+            self.reported.notify_waiters();
+            wallet.confirm_checkpoint(report.checkpoint.clone())?;
         }
         Ok(())
+    }
+
+    /// `None` if the wallet knows every lease without asking.
+    fn member(&self) -> Option<(Arc<Cosigner>, Arc<EpochState>)> {
+        let Keys { quorum: Quorum::Network(cosigner), share_state } = self.quorum.keys()? else { return None };
+        (others_needed(&share_state) > 0 || self.state.lock().reports.is_empty()).then_some((cosigner, share_state))
+    }
+
+    /// The checkpoint's height, if it is in the active chain and at least `height`.
+    fn reached(&self, height: u32) -> Option<u32> {
+        let block = self.ledger.lock().leases_known_block().filter(|block| block.height >= height)?;
+        is_active(self.chain.as_ref(), &block.hash).then_some(block.height)
+    }
+
+    /// Asks the other members for their leases, if the wallet has new blocks since they last reported. Returns the height up to
+    /// which it knows every address that may have been paid; `None` if it always does.
+    pub(crate) async fn known_height(&self) -> Option<u32> {
+        let (cosigner, share) = self.member()?;
+        let tip = self.ledger.lock().tip()?;
+        let ask = || {
+            let mut state = self.state.lock();
+            if state.asked.is_none_or(|(hash, at)| hash != tip.hash || at.elapsed() >= ASK_AGAIN) {
+                state.asked = Some((tip.hash, Instant::now()));
+                drop(state);
+                gossip::compare_leases(cosigner.gossip(), &share);
+            }
+        };
+        let started = Instant::now();
+        loop {
+            let reported = self.reported.notified();
+            if let Some(height) = self.reached(tip.height) {
+                return Some(height);
+            }
+            ask();
+            // Only the first call waits for members that are away.
+            if self.state.lock().overdue_since.is_some() || started.elapsed() >= REPORT_WAIT {
+                break;
+            }
+            let _ = timeout(ASK_AGAIN, reported).await;
+        }
+        self.state.lock().overdue_since.get_or_insert(started);
+        self.ledger.lock().leases_known_height()
+    }
+
+    /// Notices that too few members are connected.
+    pub(crate) fn maintain(&self) {
+        let is_alone = self.member().is_some_and(|(cosigner, share)| {
+            share.others().filter(|member| cosigner.is_member_online(member)).count() < others_needed(&share).max(1)
+        });
+        let mut state = self.state.lock();
+        state.alone_since = is_alone.then(|| state.alone_since.unwrap_or_else(Instant::now));
+        if state.alone_since.is_some_and(|since| since.elapsed() >= ALONE_GRACE) {
+            state.overdue_since.get_or_insert_with(Instant::now);
+        }
+    }
+
+    /// While reports are overdue and the wallet has newer blocks: how many other members must report.
+    pub(crate) fn awaited_members(&self) -> Option<usize> {
+        self.state.lock().overdue_since?;
+        let (_, share) = self.member()?;
+        let wallet = self.ledger.lock();
+        (wallet.leases_known_block() != wallet.tip()).then(|| others_needed(&share).max(1))
     }
 }

@@ -1,6 +1,7 @@
 //! The one loop that reads blocks from the disk into a ledger. The ledger's gaps record what it has covered.
 
 use bdk_chain::BlockId;
+use bitcoin::Transaction;
 use tss_wallet::wallet::Wallet;
 use tss_wallet::wallet::gaps::Content;
 
@@ -91,10 +92,11 @@ impl Scan<'_> {
             }
             let touched =
                 wallet.scan_block(BlockId { height, hash: facts.hash }, content, highest_time, chain.now())?;
-            match &block {
-                Some(block) if self.repeats_notifications => ledger.notify_rescanned(&wallet, block, touched),
-                _ => ledger.notify_block(&wallet, &touched),
+            // As in Core, so that an operator can replay notifications.
+            if let Some(block) = block.as_ref().filter(|_| self.repeats_notifications) {
+                wallet.repeat_notices(block.txdata.iter().map(Transaction::compute_txid))?;
             }
+            ledger.notify(&wallet, &touched);
             drop(wallet);
             if let Some(block) = block.filter(|_| is_new) {
                 sync.forget_mined(&block);

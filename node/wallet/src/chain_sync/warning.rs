@@ -9,17 +9,24 @@ const REINDEX: &str =
 
 /// The cause and the remedy. `None` if the balance is right.
 pub(crate) fn of(wallet: &Wallet) -> Option<String> {
-    raised(wallet).map(|warning| warning.message)
+    raised(wallet, None).map(|warning| warning.message)
 }
 
-/// The same as a warning of the wallet.
-pub(crate) fn raised(wallet: &Wallet) -> Option<Warning> {
+/// The same as a warning of the wallet. `awaited` is the number of other members that must report their leases.
+pub(crate) fn raised(wallet: &Wallet, awaited: Option<usize>) -> Option<Warning> {
     let missing = wallet.gaps().missing();
-    let causes: Vec<String> = if wallet.gaps().awaits_download() && !missing.is_empty() {
+    let mut causes: Vec<String> = if wallet.gaps().awaits_download() && !missing.is_empty() {
         vec![format!("Blocks {missing} are below the assumeutxo snapshot. Wait for the background sync.")]
     } else {
         unfinished(wallet).into_iter().chain(lasting(wallet)).collect()
     };
+    causes.extend(awaited.map(|count| {
+        format!(
+            "The latest blocks may pay addresses that other members have handed out meanwhile. Connect at least {count} other \
+             {}; until then, listsinceblock does not move lastblock.",
+            if count == 1 { "member" } else { "members" }
+        )
+    }));
     let warning = Warning::new(WarningKind::BalanceUncertain, "The balance may be wrong.".to_owned());
     (!causes.is_empty()).then(|| warning.advise(&format!(" {}", causes.join(" "))))
 }
@@ -73,7 +80,12 @@ fn lasting(wallet: &Wallet) -> Option<String> {
     } else {
         ""
     };
+    let cursor = if wallet.cursor_limit(0, None).is_some() {
+        " Until then, listsinceblock does not move lastblock past them, unless you run acceptscangap."
+    } else {
+        ""
+    };
     Some(format!(
-        "{blocks} are pruned or missing, and the wallet has not scanned them.{symptom} To repair that, {members}{REINDEX}."
+        "{blocks} are pruned or missing, and the wallet has not scanned them.{symptom} To repair that, {members}{REINDEX}.{cursor}"
     ))
 }

@@ -105,7 +105,7 @@ impl Creator<'_> {
         request: &CreateWallet,
         terms: Option<&FallbackTerms>,
     ) -> Result<LoadOutcome, CreateError> {
-        if request.name.is_empty() {
+        if request.name.is_empty() && !self.options.allow_unnamed {
             return Err(CreateError::EmptyName);
         }
         if terms.is_some() && (request.blank || request.disable_private_keys) {

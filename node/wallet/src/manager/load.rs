@@ -449,6 +449,7 @@ impl Loader<'_> {
                 "the wallet's records and its share have different fallback terms. Restore a backup of this member";
             return Err(LoadError::DamagedLedger(problem.to_owned()));
         }
+        wallet.record_notices(&self.node.options.consumers()).map_err(DatabaseError::from)?;
         if let Some(Keys { quorum: Quorum::Network(_), share_state }) = &keys {
             wallet.start_sharing(share_state.invitation().birth_height).map_err(DatabaseError::from)?;
             lost_leases::watch(&mut wallet, share_state, is_stored, self.node.options.restore_gap)?;
@@ -491,6 +492,7 @@ impl Loader<'_> {
         if let Some(Keys { quorum: Quorum::Network(_), share_state }) = loaded.keys() {
             share_state.db().anchor_to_directory();
         }
+        loaded.ledger.mark_loaded();
         loaded.scanner.maintain();
         loaded.gossip.request_missed();
         loaded.importer.adopt_in_background();

@@ -9,6 +9,8 @@ use keyless_rpc::wallet::backend::{
     BumpRequest, Bumped, ChosenInput, FeeChoice, FeeRate as RequestedRate, Recipient, Replacement, SpendRequest,
 };
 use tss_wallet::wallet::feed::SendNote;
+use tss_wallet::wallet::record::TRUC_VERSION;
+use tss_wallet::wallet::spend::TRUC_MAX_WEIGHT;
 use tss_wallet::wallet::spend::fees::{FeeRate, money, vbytes};
 
 use crate::chain_view::ChainView;
@@ -120,8 +122,8 @@ impl FeeBumper<'_> {
         let spend = self.replacement(request, &original)?;
         let (params, _) = self.payer.funder.spend_params(&spend, &[]).map_err(not_created)?;
         if as_draft {
-            let held = self.payer.held_coins();
-            let fund = || draft(&mut self.ledger.lock(), &params, self.options.max_aps_fee, None, &held);
+            let preferences = self.payer.preferences();
+            let fund = || draft(&mut self.ledger.lock(), &params, &preferences);
             let draft = self.payer.funder.with_change(&params, fund).await.map_err(not_created)?;
             let replacement = Replacement::Unsigned(draft.tx);
             return Ok(Bumped { replacement, old_fee: original.fee, fee: draft.fee, errors: Vec::new() });
@@ -220,6 +222,10 @@ impl FeeBumper<'_> {
     fn replacement(&self, request: &BumpRequest, original: &Original) -> Result<SpendRequest, BumpError> {
         let outputs = if request.outputs.is_empty() { &original.tx.output } else { &request.outputs };
         let mut spend = SpendRequest { min_conf: 1, rbf: Some(request.rbf), ..SpendRequest::default() };
+        // Only version 3 may spend an unconfirmed parent of version 3 (BIP431).
+        if original.tx.version.0 == TRUC_VERSION {
+            (spend.version, spend.max_tx_weight) = (TRUC_VERSION, Some(TRUC_MAX_WEIGHT));
+        }
         // A move has no change and may leave no other coin, so its only output pays the fee.
         let is_move = outputs.len() == 1
             && self.payer.quorum.keys().is_some_and(|keys| keys.successor_owns(&outputs[0].script_pubkey));
@@ -259,7 +265,7 @@ impl FeeBumper<'_> {
                 FeeChoice::Rate { rate, override_min: false }
             }
             estimate => {
-                let mut rate = self.estimate_rate(original, estimate)?;
+                let mut rate = self.estimate_rate(original, estimate, request.rbf);
                 if !request.outputs.is_empty() {
                     rate = rate.max(self.rate_to_replace(original, self.signed_size(original, outputs, &spend)?));
                 }
@@ -277,7 +283,7 @@ impl FeeBumper<'_> {
         outputs: &[TxOut],
         spend: &SpendRequest,
     ) -> Result<(), BumpError> {
-        let floor = FeeRate(self.chain.mempool_min_fee().to_sat_per_kwu().saturating_mul(4));
+        let floor = self.chain.mempool_min_fee();
         if rate < floor {
             return Err(BumpError::BelowMempoolMinimum { rate, floor });
         }
@@ -323,11 +329,11 @@ impl FeeBumper<'_> {
     }
 
     /// Core's `EstimateFeeRate`: the original rate plus the replacement increment, or the estimate if that is higher.
-    fn estimate_rate(&self, original: &Original, estimate: FeeChoice) -> Result<FeeRate, BumpError> {
+    fn estimate_rate(&self, original: &Original, estimate: FeeChoice, rbf: bool) -> FeeRate {
         let increment = self.chain.incremental_fee().max(WALLET_INCREMENT);
         let bumped = FeeRate(original.rate().0.saturating_add(1).saturating_add(increment.0));
-        let estimated = fees::choose(self.options, self.chain, estimate).map_err(not_created)?;
-        Ok(bumped.max(estimated.rate))
+        // A bump needs neither an estimate nor `-fallbackfee`.
+        fees::choose(self.options, self.chain, estimate, rbf).map_or(bumped, |estimated| bumped.max(estimated.rate))
     }
 }
 

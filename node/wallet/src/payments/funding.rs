@@ -1,11 +1,10 @@
 //! Coin selection and change for unsigned payments.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bitcoin::absolute::LockTime;
-use bitcoin::{Amount, OutPoint, Weight};
+use bitcoin::{OutPoint, Weight};
 use keyless_cosigner::env::{Instant, entropy};
 use keyless_rpc::wallet::backend::SpendRequest;
 use parking_lot::Mutex;
@@ -14,7 +13,9 @@ use tss_wallet::wallet::Wallet;
 use tss_wallet::wallet::addresses::AddressError;
 use tss_wallet::wallet::locks::AlreadyClaimed;
 use tss_wallet::wallet::spend::lock_time::is_tip_current;
-use tss_wallet::wallet::spend::{ChangeSpec, CoinPartition, Draft, PresetInput, Recipient, SpendError, SpendParams};
+use tss_wallet::wallet::spend::{
+    ChangeSpec, Draft, GroupingFees, Preferences, PresetInput, Recipient, SpendError, SpendParams,
+};
 use tss_wallet::wallet::storage::StorageError;
 
 use crate::address_pool::{AddressPool, MAX_POOL_RETRIES, PoolError};
@@ -102,7 +103,8 @@ impl Funder {
         required: &[OutPoint],
     ) -> Result<(SpendParams, ChosenFee), FundingError> {
         let options = &self.options;
-        let chosen = fees::choose(options, self.chain.as_ref(), request.fee)?;
+        let rbf = request.rbf.unwrap_or(options.signal_rbf);
+        let chosen = fees::choose(options, self.chain.as_ref(), request.fee, rbf);
         let mut recipients: Vec<Recipient> = request
             .recipients
             .iter()
@@ -140,7 +142,7 @@ impl Funder {
             include_unsafe: request.include_unsafe,
             min_conf: request.min_conf,
             max_conf: request.max_conf,
-            fee_rate: chosen.rate,
+            fee_rate: chosen.as_ref().map(|chosen| chosen.rate).unwrap_or_default(),
             discard_rate: fees::discard_rate(options, self.chain.as_ref()),
             long_term_rate: options.consolidate_fee,
             dust_relay_rate: options.dust_relay_fee,
@@ -152,7 +154,7 @@ impl Funder {
                 position: request.change.position.and_then(|position| usize::try_from(position).ok()),
             },
             default_address_type: options.address_type,
-            rbf: request.rbf.unwrap_or(options.signal_rbf),
+            rbf,
             lock_time: request.lock_time.map(LockTime::from_consensus),
             anti_fee_sniping: self.current_height(),
             version: request.version,
@@ -162,7 +164,11 @@ impl Funder {
             chain_limits: options.chain_limits,
             mempool: Arc::new(NodeMempool(Arc::clone(&self.chain))),
         };
-        Ok((params, chosen))
+        if chosen.is_err() {
+            // Core reports these faults first.
+            self.ledger.lock().check_payment(&params).map_err(FundingError::Draft)?;
+        }
+        Ok((params, chosen?))
     }
 
     /// The tip's height, if the chain is current.
@@ -211,65 +217,20 @@ impl Funder {
     }
 }
 
-/// Drafts a payment from the `preferred` coins if they serve as well, and without the `avoided` ones if possible. As in Core,
-/// prefers a draft that spends all coins of an address together if its fee is at most `max_extra` higher.
+/// Drafts a payment.
 pub(crate) fn draft(
     wallet: &mut Wallet,
     params: &SpendParams,
-    max_extra: Option<Amount>,
-    preferred: Option<CoinPartition>,
-    avoided: &BTreeSet<OutPoint>,
+    preferences: &Preferences,
 ) -> Result<Draft, FundingError> {
-    let make = |wallet: &mut Wallet, params: &SpendParams| {
-        let made = wallet.create_transaction_avoiding(params, preferred, avoided, &mut entropy::rng());
-        made.map_err(|error| classify(wallet, params, error))
-    };
-    let first = make(wallet, params)?;
-    let Some(max_extra) = max_extra.filter(|_| !params.avoid_partial_spends && first.fee > Amount::ZERO) else {
-        return Ok(first);
-    };
-    // Both drafts use the same change address.
-    if let Some(change) = &first.change {
-        wallet.return_change_address(change).map_err(DatabaseError::from)?;
+    let made = wallet.create_transaction_with(params, preferences, &mut entropy::rng());
+    let (draft, compared) = made.map_err(|error| classify(wallet, params, error))?;
+    if let Some(GroupingFees { single, grouped, is_grouped_chosen, .. }) = compared {
+        let chosen = if is_grouped_chosen { "grouped" } else { "non-grouped" };
+        let (name, single, grouped) = (wallet.name(), single.to_sat(), grouped.to_sat());
+        tracing::info!("[{name}] Fee non-grouped = {single}, grouped = {grouped}, using {chosen}");
     }
-    let imported = |draft: &Draft| {
-        let output = draft.tx.output.get(draft.change_position.filter(|_| params.change.script.is_none())?)?;
-        draft.change.is_none().then(|| output.script_pubkey.clone())
-    };
-    let imported_kind = imported(&first).and_then(|script| wallet.return_imported_change(&script));
-    let grouped = SpendParams { avoid_partial_spends: true, ..params.clone() };
-    let second = make(wallet, &grouped);
-    let chosen = second.as_ref().is_ok_and(|second| second.fee <= first.fee + max_extra);
-    if let Ok(second) = &second {
-        tracing::info!(
-            "[{}] Fee non-grouped = {}, grouped = {}, using {}",
-            wallet.name(),
-            first.fee.to_sat(),
-            second.fee.to_sat(),
-            if chosen { "grouped" } else { "non-grouped" }
-        );
-    }
-    match second {
-        Ok(second) if chosen => Ok(second),
-        other => {
-            if let Some(script) = other.as_ref().ok().and_then(imported) {
-                wallet.return_imported_change(&script);
-            }
-            if let Some(kind) = imported_kind {
-                wallet.take_imported(kind, true, None).map_err(DatabaseError::from)?;
-            }
-            let taken = other.ok().and_then(|second| second.change);
-            match (&first.change, taken) {
-                (None, Some(unused)) => wallet.return_change_address(&unused).map_err(DatabaseError::from)?,
-                (Some(wanted), None) => {
-                    let kind = wanted.key.address_type();
-                    wallet.change_address(kind).map_err(FundingError::ChangeAddress)?;
-                }
-                _ => {}
-            }
-            Ok(first)
-        }
-    }
+    Ok(draft)
 }
 
 /// Classifies a funding error. A shortage of coins is retryable only while coins are reserved: a payment in progress

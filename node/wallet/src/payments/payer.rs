@@ -7,7 +7,6 @@
 //! Owns the count of payments in progress.
 
 use std::borrow::Cow;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,7 +23,7 @@ use tss_wallet::wallet::ClaimError;
 use tss_wallet::wallet::feed::SendNote as LedgerNote;
 use tss_wallet::wallet::locks::ClaimId;
 use tss_wallet::wallet::signing::{SighashChoice, SigningItem, apply_signatures};
-use tss_wallet::wallet::spend::{CoinPartition, Draft, PresetInput, SpendParams};
+use tss_wallet::wallet::spend::{CoinPartition, Draft, Preferences, PresetInput, SpendError, SpendParams};
 
 use crate::broadcast::Broadcaster;
 use crate::broadcast::gate::withdrawal;
@@ -117,9 +116,9 @@ impl Payer {
         let unfunded = |error| PaymentError::funding(Purpose::Draft, error);
         let (params, _) = self.funder.spend_params(request, &[]).map_err(unfunded)?;
         let draft_and_lock = || {
-            let held = self.held_coins();
+            let preferences = self.preferences();
             let mut wallet = self.ledger.lock();
-            let draft = draft(&mut wallet, &params, self.options.max_aps_fee, None, &held)?;
+            let draft = draft(&mut wallet, &params, &preferences)?;
             if request.lock_unspents {
                 for outpoint in draft.outpoints() {
                     wallet.lock_coin(outpoint, false).map_err(DatabaseError::from)?;
@@ -137,11 +136,17 @@ impl Payer {
         Ok(Funded { tx: draft.tx, fee: draft.fee, change_position })
     }
 
-    /// The coins of other members' waiting payments. Every selection takes them last, because spending one voids its approvals.
-    /// They are not reserved, so that one member's requests cannot block the wallet. Locks the ledger.
-    pub(crate) fn held_coins(&self) -> BTreeSet<OutPoint> {
-        let keys = self.quorum.keys();
-        keys.map(|keys| held_by_others(&self.ledger, &keys, self.chain.now()).0).unwrap_or_default()
+    /// What every selection prefers. Locks the ledger.
+    pub(crate) fn preferences(&self) -> Preferences {
+        let mut preferences = Preferences::default();
+        preferences.max_grouping_fee = self.options.max_aps_fee;
+        if let Some(keys) = self.quorum.keys() {
+            // Spending a coin of another member's waiting payment voids its approvals. Such coins are not reserved, so that one
+            // member's requests cannot block the wallet.
+            preferences.avoided = held_by_others(&self.ledger, &keys, self.chain.now()).0;
+            preferences.max_extra_ecdsa_inputs = Some(self.options.max_extra_ecdsa_inputs);
+        }
+        preferences
     }
 
     /// Makes a payment whose inputs include the `required` coins.
@@ -292,7 +297,8 @@ impl Payer {
         reservation: ClaimId,
         coins: CoinChoice,
     ) -> Result<(Draft, Option<Vec<SigningItem>>), FundingError> {
-        let (preferred, held) = (self.preferred_coins(), self.held_coins());
+        let mut preferences = self.preferences();
+        preferences.part = self.preferred_coins();
         let mut wallet = self.ledger.lock();
         let mut params = Cow::Borrowed(params);
         // A fee bump is not a new payment and need not conflict with partially signed ones.
@@ -305,7 +311,7 @@ impl Payer {
             }
         }
         // This member syncs its decision before it releases a partial signature, which covers the change address and the claim.
-        let draft = wallet.without_sync(|wallet| draft(wallet, &params, self.options.max_aps_fee, preferred, &held))?;
+        let draft = wallet.without_sync(|wallet| draft(wallet, &params, &preferences))?;
         let items = wallet.signing_items(&draft.tx, SighashChoice::DEFAULT);
         if let Err(error) = wallet.without_sync(|wallet| wallet.claim(&draft.outpoints(), reservation)) {
             if let Some(change) = &draft.change {
@@ -384,7 +390,8 @@ impl Payer {
         Attempts { ledger, quorum, chain: chain.as_ref(), broadcaster, payment, unsigned }
     }
 
-    /// Signs, records and sends a payment, for which it may have to wait.
+    /// Signs, records and sends a payment, for which it may have to wait. Every payment passes here, so `-maxtxfee` holds whatever
+    /// drafted it. Unlike in Core, a check at broadcast would be too late: any member may broadcast a signed payment.
     async fn sign_or_wait(
         &self,
         payment: &Active,
@@ -392,6 +399,10 @@ impl Payer {
         items: Option<&[SigningItem]>,
         terms: Terms<'_>,
     ) -> Result<Transaction, PaymentError> {
+        let sum = |outputs: &[TxOut]| outputs.iter().map(|output| i128::from(output.value.to_sat())).sum::<i128>();
+        if sum(&unsigned.coins) - sum(&unsigned.tx.output) > self.options.max_tx_fee.to_sat().into() {
+            return Err(PaymentError::funding(Purpose::Draft, FundingError::Draft(SpendError::MaxFeeExceeded)));
+        }
         let attempt = async |terms: Terms<'_>| self.sign_and_send(unsigned, items, terms).await;
         self.attempts(payment, unsigned).begin(terms, attempt).await
     }

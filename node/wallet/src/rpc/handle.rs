@@ -100,7 +100,8 @@ impl WalletHandle for Handle {
     }
 
     fn balance_warning(&self) -> Option<String> {
-        warning::of(&self.wallet.wallet())
+        let awaited = self.wallet.coverage.awaited_members();
+        warning::raised(&self.wallet.wallet(), awaited).map(|warning| warning.message)
     }
 
     async fn synced(&self) -> Result<()> {
@@ -195,7 +196,9 @@ impl WalletHandle for Handle {
 
     async fn fee_rate(&self, fee: FeeChoice) -> Result<(FeeRate, FeeReason)> {
         let node = self.node.clone();
-        let chosen = self.run(async move |_| fees::choose(&node.options, node.chain.as_ref(), fee)).await?;
+        let chosen = self
+            .run(async move |_| fees::choose(&node.options, node.chain.as_ref(), fee, node.options.signal_rbf))
+            .await?;
         Ok((FeeRate { sat_per_kvb: chosen.rate.0 }, chosen.reason))
     }
 
@@ -395,7 +398,7 @@ impl WalletHandle for Handle {
     async fn warnings(&self) -> Result<Vec<Warning>> {
         self.query(async |loaded| {
             loaded.scanner.settle().await;
-            warnings::of_wallet(&loaded.ledger, loaded.keys().as_ref(), &loaded.automatic_backup)
+            warnings::of_wallet(&loaded.ledger, &loaded.coverage, loaded.keys().as_ref(), &loaded.automatic_backup)
         })
         .await
     }

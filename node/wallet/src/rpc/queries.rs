@@ -2,11 +2,12 @@
 
 use bitcoin::hex::FromHex;
 use keyless_api::approvals::{NoteShown, ObstacleOf};
+use keyless_api::scans::{AcceptGap, CursorLimit};
 use keyless_rpc::wallet::backend::Asked;
 
 use crate::loaded_wallet::{LoadedWallet, NodeServices};
 use crate::payments::parse_id;
-use crate::rpc::{obstacles, requests};
+use crate::rpc::{cursor, obstacles, requests};
 
 pub(super) async fn answer(wallet: &LoadedWallet, node: &NodeServices, asked: &mut Asked) {
     let obstacle = async |ObstacleOf(session)| {
@@ -24,4 +25,7 @@ pub(super) async fn answer(wallet: &LoadedWallet, node: &NodeServices, asked: &m
         Ok(())
     };
     asked.on(note_shown).await;
+
+    asked.on(async |CursorLimit(height)| Ok(cursor::limit(wallet, node, height).await)).await;
+    asked.on(async |AcceptGap| cursor::accept_gap(wallet, node).await).await;
 }

@@ -2,7 +2,7 @@
 
 use super::common::*;
 use crate::declaration::prelude::*;
-use crate::wallet::{coins, history, pruned};
+use crate::wallet::{coins, history, pruned, since};
 
 /// One output that the wallet paid or received.
 const ENTRY: &[Field] = &[
@@ -65,11 +65,13 @@ pub(super) const METHODS: &[Declaration] = &[
         ])
         .returns(&[list("", "Oldest first.", ENTRIES)])
         .examples(&["[]", r#"["*",50,100]"#]),
-    core("listsinceblock", Viewer, Quick, answer!(history::listsinceblock))
+    core("listsinceblock", Viewer, Quick, answer!(since::listsinceblock))
         .about(&[
             "Lists the payments since a block, and those that a reorganization removed.",
             "Unconfirmed transactions are included. To follow the wallet, pass each answer's \"lastblock\" to the \
              next call. If that block has left the chain, the list starts at the fork point.",
+            "\"lastblock\" stops before any block that the wallet has not scanned completely, and getwalletinfo then warns. \
+             Later transactions are listed meanwhile, and again by the next call.",
         ])
         .params(params![
             opt("blockhash", Kind::Str, "List what happened after this block.").text().default("the whole history"),

@@ -48,12 +48,17 @@ const PAID: &[Field] = &[
     object("if wait is false", "", &[hex("session", "The payment's ID in listsigningsessions.")]),
 ];
 
-const SENT: &[Field] = &[record(&[
+const FINISHED: &[Field] = &[
     string("psbt", "The PSBT in base64, if the transaction was not broadcast.").optional(),
     hex("txid", "The transaction ID, if complete.").optional(),
     hex("hex", "The signed transaction, if complete and not broadcast.").optional(),
     boolean("complete", "Whether every input is signed."),
-    JOINED,
+];
+const SENT: &[Field] = &[record(&[inline(FINISHED), JOINED])];
+const SWEPT: &[Field] = &[record(&[
+    inline(FINISHED),
+    strings("warnings", "Keyless only. Present if the flag avoid_reuse has kept coins out of the transaction.")
+        .optional(),
 ])];
 
 const UNSIGNED_FALLBACK: &str =
@@ -247,7 +252,7 @@ pub(super) const METHODS: &[Declaration] = &[
                 opt("solving_data", Kind::Obj, IGNORED),
             ]),
         ])
-        .returns(SENT)
+        .returns(SWEPT)
         .examples(&[
             r#"[["<address>"]]"#,
             r#"{"recipients":["<address>",{"<address2>":0.25}],"fee_rate":5,"send_max":true}"#,

@@ -82,6 +82,8 @@ impl Wallet {
             for record in found {
                 let arrival = Arrival::Live { now: record.time_received };
                 writes.extend(self.put_tx(&record.tx, record.state, arrival, &mut Touched::new())?);
+                // Its state is the same, but it pays the wallet more than was known.
+                self.queue_notices(record.txid, true);
             }
             self.store_changes(writes, Durability::Replayable)?;
         }

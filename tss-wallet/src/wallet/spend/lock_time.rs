@@ -2,6 +2,7 @@
 //!
 //! Source: Core's `DiscourageFeeSniping`.
 
+use bitcoin::Sequence;
 use bitcoin::absolute::LockTime;
 use rand::Rng;
 
@@ -15,6 +16,11 @@ const SET_BACK_BLOCKS: u32 = 100;
 /// Whether a tip is recent enough to set a lock time by. Both times are seconds since 1970.
 pub const fn is_tip_current(tip_time: u64, now: u64) -> bool {
     tip_time.saturating_add(MAX_TIP_AGE_S) >= now
+}
+
+/// Whether an input's sequence number is one that the wallet would choose. Any other leaves the lock time at 0.
+pub(super) fn is_left_to_wallet(sequence: Sequence) -> bool {
+    [Sequence::ENABLE_RBF_NO_LOCKTIME, Sequence::ENABLE_LOCKTIME_NO_RBF].contains(&sequence)
 }
 
 /// The lock time of a transaction that is made at a current tip.

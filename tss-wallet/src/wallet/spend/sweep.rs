@@ -13,6 +13,7 @@ use bitcoin::{Amount, OutPoint, ScriptBuf, Sequence, Transaction, TxIn, TxOut, T
 
 use super::error::MAX_STANDARD_WEIGHT;
 use super::fees::{FeeRate, is_dust, signed_weight, vbytes};
+use super::lock_time::is_left_to_wallet;
 use super::{TRUC_CHILD_MAX_WEIGHT, TRUC_MAX_WEIGHT};
 use crate::wallet::keychain::imported::Spending;
 use crate::wallet::record::TRUC_VERSION;
@@ -164,8 +165,7 @@ impl Sweep {
 
     /// Whether the sequence numbers leave the lock time to the wallet.
     pub fn may_set_lock_time(&self) -> bool {
-        let usual = [Sequence::ENABLE_RBF_NO_LOCKTIME, Sequence::ENABLE_LOCKTIME_NO_RBF];
-        self.inputs.iter().all(|(_, sequence)| usual.contains(sequence))
+        self.inputs.iter().all(|(_, sequence)| is_left_to_wallet(*sequence))
     }
 
     /// Sizes the transaction that pays these recipients.
@@ -232,6 +232,10 @@ impl SweepDraft {
                     Some(_) => SweepError::AmountIsDust { recipient: recipient.name },
                 });
             }
+        }
+        // Core checks this total only when it broadcasts. Here another member would broadcast what this one withholds.
+        if sum([self.sweep.params.rate.fee(vbytes(self.weight)), ancestor_fee])? > self.sweep.params.max_fee {
+            return Err(SweepError::MaxFeeExceeded);
         }
         Ok(self.tx)
     }

@@ -67,11 +67,12 @@ fn each_shortfall_has_its_own_refusal() {
 }
 
 #[test]
-fn the_maximum_fee_does_not_count_the_fee_of_ancestors() {
+fn the_maximum_fee_counts_the_fee_of_ancestors() {
     let sweep =
         |sat| wallet(SweepParams { max_fee: Amount::from_sat(sat), ..PARAMS }, &[coin(1, 5_000, 0)], Reach::All);
     assert_eq!(pay(sweep(109), &[None], 0), Err(SweepError::MaxFeeExceeded));
-    assert_eq!(pay(sweep(110), &[None], 890), Ok(vec![4_000]));
+    assert_eq!(pay(sweep(999), &[None], 890), Err(SweepError::MaxFeeExceeded));
+    assert_eq!(pay(sweep(1_000), &[None], 890), Ok(vec![4_000]));
 }
 
 #[test]
