@@ -23,7 +23,11 @@ sys.path.insert(1, str(Path(__file__).resolve().parent.parent / "differential"))
 
 import damage
 import days
+import fallback
+import moving_day
 import progress
+import statements
+from books import FIRST, NAMES
 from company import Company
 from process import Failure
 from quorum import Programs
@@ -31,18 +35,28 @@ from themes import THEMES
 from verdicts import Violation
 
 BROKEN = "the run broke off"
+# Whether the first wallet and its successor have a fallback key, by seed. A wallet with one signs no ECDSA.
+FALLBACKS = ((True, False), (True, True), (True, False), (False, True))
 
 
 def live_through(company: Company, options: argparse.Namespace, seed: int, day: int) -> None:
-    """The day after the last one has only the damage."""
+    """Day 0 is the move to a fresh key. The day after the last one has only the damage."""
+    if not company.quorum.wallets:
+        first, successor = FALLBACKS[seed % len(FALLBACKS)]
+        company.quorum.create_wallet(NAMES[0], FIRST, successor if day else first)
     if day == 1 and not progress.names_obstacles(company):
         company.story.report(Violation(11, "no-obstacle-field", "listpaymentrequests documents no obstacle"))
-    if day <= options.days:
-        days.live(company, seed, day, options.themes)
-    else:
+    if day > options.days:
         company.random = Random(f"{seed}/damage")
         days.open_last_day(company)
         damage.damage(company)
+        return
+    if day == 0:
+        moving_day.live(company, seed, FALLBACKS[seed % len(FALLBACKS)][1])
+    else:
+        days.live(company, seed, day, options.themes)
+    statements.check(company)
+    fallback.check_no_false_alarm(company)
 
 
 def run(programs: Programs, options: argparse.Namespace, seed: int) -> list[str]:
@@ -52,7 +66,7 @@ def run(programs: Programs, options: argparse.Namespace, seed: int) -> list[str]
     with ExitStack() as cleanup:
         company = Company(programs, directory, cleanup, options.patience)
         story = company.story
-        for day in [options.day] if options.day else range(1, options.days + 2):
+        for day in range(options.days + 2) if options.day is None else [options.day]:
             story.clear()
             try:
                 live_through(company, options, seed, day)
@@ -83,8 +97,8 @@ def main() -> int:
     parser.add_argument("--seeds", type=int, default=1, help="how many seeds to run (default: 1)")
     parser.add_argument("--from", type=int, default=0, dest="first", help="the first seed (default: 0)")
     parser.add_argument("--jobs", type=int, default=3, help="runs at a time (default: 3)")
-    parser.add_argument("--days", type=int, default=3, help="days for each seed, before the damage (default: 3)")
-    parser.add_argument("--day", type=int, help="run only this day, on a new wallet")
+    parser.add_argument("--days", type=int, default=3, help="days between the move and the damage (default: 3)")
+    parser.add_argument("--day", type=int, help="run only this day, on a new wallet; 0 is the move")
     parser.add_argument("--themes", nargs="+", choices=THEMES, metavar="THEME", help="give every day these themes")
     parser.add_argument("--patience", type=float, default=25, help="seconds that a payment may wait without a reason")
     parser.add_argument("--keep-going", action="store_true", help="go on to the next day after a violation")

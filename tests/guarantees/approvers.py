@@ -36,9 +36,9 @@ def say_yes(company: Company, user: str, name: str, request: Request, looks: boo
     what = f"invoice {number}" if number else "the cancellation"
     with company.step(f"{user} approves {what} on {name}" + " without looking at the list" * (not looks)):
         if looks:
-            show(company, user, str(company.call_as(user, name, "listpendingapprovals")))
+            show(company, user, str(company.call_as(user, name, "listpendingapprovals", request.wallet)))
         try:
-            result = company.call_as(user, name, "approvesigning", id=request.id)
+            result = company.call_as(user, name, "approvesigning", request.wallet, id=request.id)
         except RpcError as error:
             company.story.tell(f"-> {name} does not take the approval: {error}")
             return error.reason or "failed"
@@ -69,7 +69,7 @@ def say_no(company: Company, user: str, name: str, request: Request) -> None:
     reason = f"objection #{len(books.rejections) + 1}."
     with company.step(f"{user} rejects {invoice} on {name}: '{reason}'"):
         try:
-            result = company.call_as(user, name, "rejectsigning", id=request.id, reason=reason)
+            result = company.call_as(user, name, "rejectsigning", request.wallet, id=request.id, reason=reason)
         except RpcError as error:
             company.story.tell(f"-> {name} does not take the rejection ({error.reason or error.code})")
             return

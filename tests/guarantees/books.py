@@ -14,6 +14,9 @@ THRESHOLD = 2
 # Each member's operator and deputy.
 STAFF = {"alice": ("ann", "abe"), "bob": ("ben", "bea"), "carol": ("cleo", "cy")}
 SHOP, THIEF = "shop", "thief"
+# The company's first wallet and its successor. Neither name contains the other, so that a text names one clearly.
+FIRST, SUCCESSOR = "vault", "reserve"
+RELATED = {FIRST: SUCCESSOR, SUCCESSOR: FIRST}
 
 
 @dataclass
@@ -25,6 +28,7 @@ class Member:
     is_locked: bool = False
     is_frozen: bool = False
     is_standby: bool = False
+    has_retired: bool = False
     broadcasts: bool = True
     clock_error_s: int = 0
     policy: Policy = field(default_factory=Policy)
@@ -79,12 +83,26 @@ class Freeze:
 
 
 @dataclass
+class Sweep:
+    """A spend by the holder of a fallback key."""
+
+    wallet: str
+    txid: str
+    checked_on: set[str] = field(default_factory=set)
+
+
+@dataclass
 class Books:
     now: int
     members: dict[str, Member] = field(default_factory=lambda: {name: Member(name) for name in NAMES})
     approvals: list[Approval] = field(default_factory=list)
     rejections: list[Rejection] = field(default_factory=list)
     freezes: list[Freeze] = field(default_factory=list)
+    # The txids of the moves to the successor, and of their fee bumps.
+    moves: list[str] = field(default_factory=list)
+    sweeps: list[Sweep] = field(default_factory=list)
+    # Addresses of the first wallet that customers have yet to pay.
+    unpaid_addresses: list[str] = field(default_factory=list)
 
     def clock(self, name: str) -> int:
         return self.now + self.members[name].clock_error_s

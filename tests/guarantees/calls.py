@@ -9,8 +9,6 @@ from typing import Any
 
 from process import DEADLINE_S, Process, RpcError
 
-WALLET = "vault"
-
 
 def account(user: str, roles: str) -> list[str]:
     """The lines of bitcoin.conf for a user whose password is the user's name."""
@@ -19,15 +17,15 @@ def account(user: str, roles: str) -> list[str]:
 
 
 class Call:
-    def __init__(self, node: Process, user: str, method: str, clock: int = 0, **params: Any) -> None:
-        self.member, self.method, self.clock, self.params = node.name, method, clock, params
+    def __init__(self, node: Process, wallet: str, user: str, method: str, clock: int = 0, **params: Any) -> None:
+        self.member, self.wallet, self.method, self.clock, self.params = node.name, wallet, method, clock, params
         self.result: Any = None
         self.error: RpcError | None = None
         self.is_open, self.was_cut_off = True, False
         self._connection = http.client.HTTPConnection("127.0.0.1", node.port, timeout=DEADLINE_S)
         headers = {"Authorization": "Basic " + base64.b64encode(f"{user}:{user}".encode()).decode()}
         body = json.dumps({"id": 0, "method": method, "params": params}).encode()
-        self._connection.request("POST", f"/wallet/{WALLET}", body, headers)
+        self._connection.request("POST", f"/wallet/{wallet}", body, headers)
 
     def poll(self, seconds: float = 0) -> bool:
         """Returns whether the call has ended just now."""

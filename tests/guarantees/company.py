@@ -13,6 +13,7 @@ from auditor import Auditor
 from books import NAMES, Books, Freeze, Invoice, Member, Rejection
 from calls import Call
 from listings import Listings
+from owners import Owners
 from policies import DAY_S
 from quorum import Programs, Quorum
 from story import Story
@@ -44,6 +45,7 @@ class Company:
         self.members = self.books.members
         self.quorum = Quorum(programs, directory, cleanup, self.books.now)
         self.call = self.quorum.call
+        self.owners = Owners(self.quorum)
         self.listings = Listings(self.quorum, self.books)
         self.invoices: list[Invoice] = []
         self.auditor = Auditor(self.quorum, self.listings, self.invoices, self.story)
@@ -70,11 +72,12 @@ class Company:
     def present(self) -> list[str]:
         return self.listings.present
 
-    def call_as(self, user: str, name: str, method: str, **params: Any) -> Any:
-        return Call(self.quorum.nodes[name], user, method, **params).wait()
+    def call_as(self, user: str, name: str, method: str, wallet: str | None = None, **params: Any) -> Any:
+        return Call(self.quorum.nodes[name], wallet or self.quorum.wallet, user, method, **params).wait()
 
-    def warnings(self, name: str, kind: str) -> list[dict[str, Any]]:
-        return [each for each in self.call(name, "getquoruminfo")["warning_details"] if each["type"] == kind]
+    def warnings(self, name: str, kind: str, wallet: str | None = None) -> list[dict[str, Any]]:
+        details = self.call(name, "getquoruminfo", wallet=wallet)["warning_details"]
+        return [each for each in details if each["type"] == kind]
 
     # Waiting
 

@@ -23,8 +23,9 @@ def fill_till(company: Company, coins: int) -> None:
     name, company.coins = NAMES[0], coins
     have = company.call(name, "listunspent", query_options={"minimumAmount": 0.04})
     deposits = []
+    kinds = ("bech32m", "bech32m" if company.quorum.wallet in company.quorum.with_fallback else "bech32")
     for index in range(coins - len(have)):
-        address = company.call(name, "getnewaddress", "", ("bech32m", "bech32")[(len(have) + index) % 2])
+        address = company.call(name, "getnewaddress", "", kinds[(len(have) + index) % 2])
         deposits.append(company.quorum.deposit(address, 9 * SMALL_SATS + 100_000 * index))
     company.quorum.mine(company.books.now, deposits)
 

@@ -1,5 +1,6 @@
 """What the members list: payment requests, their unsigned transactions, and the signatures in the audit logs."""
 
+from itertools import product
 from typing import Any, NamedTuple
 
 from blocks import Tx
@@ -15,6 +16,7 @@ class Request(NamedTuple):
     coordinator: str
     state: str
     address: str
+    wallet: str
     row: Row
 
 
@@ -51,7 +53,11 @@ class Listings:
         return [each for each in self.requests.values() if each.state == "waiting" and each.id not in self.ignored]
 
     def pending(self, name: str) -> list[Row]:
-        return list(self.quorum.call(name, "listpendingapprovals"))
+        return [row for _, row in self._rows(name, "listpendingapprovals")]
+
+    def _rows(self, name: str, method: str, *args: Any) -> list[tuple[str, Row]]:
+        quorum = self.quorum
+        return [(wallet, row) for wallet in quorum.in_use for row in quorum.call(name, method, *args, wallet=wallet)]
 
     def read_requests(self) -> None:
         self.views = {name: self._view(name) for name in self.present}
@@ -67,19 +73,20 @@ class Listings:
                 self.drafts |= {row["txid"]: Tx.decode(row["hex"]) for row in self.pending(name) if "hex" in row}
 
     def _view(self, name: str) -> dict[str, Request]:
-        def parse(row: Row) -> Request:
+        def parse(wallet: str, row: Row) -> Request:
             address = row["payments"][0]["address"] if row["payments"] else ""
-            return Request(row["id"], row["txid"], self.quorum.names[row["coordinator"]], row["state"], address, row)
+            coordinator = self.quorum.names[row["coordinator"]]
+            return Request(row["id"], row["txid"], coordinator, row["state"], address, wallet, row)
 
-        return {row["id"]: parse(row) for row in self.quorum.call(name, "listpaymentrequests", 12)}
+        return {row["id"]: parse(wallet, row) for wallet, row in self._rows(name, "listpaymentrequests", 12)}
 
     def read_signatures(self) -> list[Signature]:
         """Those that are new since the last call."""
         signatures = []
-        for name in self.present:
-            entries = self.quorum.call(name, "getauditlog", 3)
+        for name, wallet in product(self.present, self.quorum.in_use):
+            entries = self.quorum.call(name, "getauditlog", 3, wallet=wallet)
             if entries and entries[0]["hash"] not in self._entries:
-                entries = self.quorum.call(name, "getauditlog", 60)
+                entries = self.quorum.call(name, "getauditlog", 60, wallet=wallet)
             for entry in entries:
                 if entry["hash"] not in self._entries and entry["kind"] == "signed" and "txid" in entry:
                     coordinator = self.quorum.names.get(entry.get("peerid"), name)

@@ -2,7 +2,6 @@
 
 from administrators import unlock_on
 from books import NAMES
-from calls import WALLET
 from company import Company, NothingToDo
 
 
@@ -41,7 +40,7 @@ def start_on(company: Company, name: str, unlocks: bool = True) -> None:
     traits = " as a standby" * member.is_standby + " with -walletbroadcast=0" * (not member.broadcasts)
     with company.step(f"{name} starts{traits}"):
         launch(company, name)
-        company.quorum.wait_for_wallet(name)
+        company.quorum.wait_for_wallets(name)
         member.is_loaded = True
     if member.is_locked and unlocks:
         unlock_on(company, name)
@@ -90,7 +89,7 @@ def unload(company: Company) -> None:
 def load_on(company: Company, name: str) -> None:
     member = company.members[name]
     with company.step(f"{name} loads the wallet"):
-        company.quorum.nodes[name].call("loadwallet", WALLET)
+        company.quorum.nodes[name].call("loadwallet", company.quorum.wallet)
         member.is_loaded = True
         member.is_locked = company.call(name, "getwalletinfo").get("unlocked_until") == 0
 

@@ -36,7 +36,7 @@ def some_desk(company: Company) -> str:
     return company.desk if company.desk in company.present and company.chance(0.7) else company.choose(company.present)
 
 
-def dial(company: Company, invoice: Invoice, name: str, blocks: bool, fee_rate: int) -> Call:
+def dial(company: Company, invoice: Invoice, name: str, blocks: bool, fee_rate: int, wallet: str | None = None) -> Call:
     params = {"address": invoice.address, "amount": invoice.sats / COIN, "fee_rate": fee_rate, "wait": blocks}
     params |= {"subtractfeefromamount": invoice.subtracts_fee, "idempotency_key": invoice.key or ""}
     invoice.is_held = (invoice.is_held or not invoice.calls) and not company.members[name].broadcasts
@@ -44,7 +44,8 @@ def dial(company: Company, invoice: Invoice, name: str, blocks: bool, fee_rate: 
     for rejection in company.books.rejections:
         if rejection.invoice == invoice.number and not company.listings.of(invoice, "waiting"):
             rejection.is_resent = True
-    call = Call(company.quorum.nodes[name], invoice.user, "sendtoaddress", company.books.now, **params)
+    wallet = wallet or company.quorum.wallet
+    call = Call(company.quorum.nodes[name], wallet, invoice.user, "sendtoaddress", company.books.now, **params)
     invoice.calls.append(call)
     return call
 
@@ -53,7 +54,7 @@ def session_of(company: Company, call: Call) -> dict[str, str] | None:
     """The row of a call with wait=false."""
     if call.params["wait"] or not call.result or call.member not in company.present:
         return None
-    rows = company.call(call.member, "listsigningsessions")
+    rows = company.call(call.member, "listsigningsessions", wallet=call.wallet)
     return next((row for row in rows if row["id"] in str(call.result) and row["kind"] == "payment"), None)
 
 

@@ -19,6 +19,8 @@ RULES: dict[Kind, list[dict[str, Any]]] = {
     "ask": [{"action": "ask"}],
     "capped": [{"action": "ask", "max_amount": SMALL_SATS / COIN}, {"action": "refuse"}],
 }
+# The advised rule for renewals and moves.
+UPKEEP = {"name": "upkeep", "action": "sign", "recipients": [], "fee_budget": {"amount": 0.01, "seconds": 30 * DAY_S}}
 WORDS: dict[Kind, str] = {
     "open": "signs everything",
     "small": "signs small payments and asks about others",
@@ -35,10 +37,11 @@ class Policy(NamedTuple):
     approver: str = ""
     distinct_approver: bool = False
     delay_s: int = 0
+    has_upkeep: bool = False
 
     def __str__(self) -> str:
         extras = ", distinct_approver" * self.distinct_approver + f", delay {self.delay_s} s" * bool(self.delay_s)
-        return f"{WORDS[self.kind]} {self.approver}".strip() + extras
+        return f"{WORDS[self.kind]} {self.approver}".strip() + extras + ", upkeep rule" * self.has_upkeep
 
     def decide(self, sats: int, clock: int) -> Decision:
         is_small = sats <= SMALL_SATS
@@ -72,7 +75,7 @@ class Policy(NamedTuple):
         if self.approver:
             rules[0]["approvals"] = [peer_ids[self.approver]]
         settings = {"distinct_approver": self.distinct_approver, "loosening_delay": self.delay_s}
-        return {"rules": rules, "max_tip_age": None, **settings}
+        return {"rules": [UPKEEP] * self.has_upkeep + rules, "max_tip_age": None, **settings}
 
     def matches(self, shown: dict[str, Any], peer_ids: dict[str, str]) -> bool:
         """Compares with the `policy` of getsigningpolicy."""

@@ -6,9 +6,10 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from blocks import OutPoint, Output, Tx
-from books import NAMES, SHOP, STAFF, THIEF, THRESHOLD
-from calls import WALLET, account
+from books import FIRST, NAMES, SHOP, STAFF, THIEF, THRESHOLD
+from calls import account
 from chain import COINBASE_MATURITY, Chain
+from holder import Holder
 from outsider import Outsider
 from process import Process, RpcError, eventually, expect, introduce, wait_for_links
 
@@ -35,9 +36,12 @@ class Quorum:
             self._configure(node)
             node.start(f"-mocktime={now}")
         self.wait_for_links()
-        self.nodes[NAMES[0]].call("createwallet", WALLET)
-        for name in NAMES:
-            self.wait_for_wallet(name)
+        self.holder = Holder(self.chain)
+        # All wallets, those with a fallback key, those that get invoices, and the one that a call means by default.
+        self.wallets: list[str] = []
+        self.with_fallback: list[str] = []
+        self.in_use: list[str] = []
+        self.wallet = FIRST
         for _ in range(1 + COINBASE_MATURITY):
             self.chain.extend(now, self.outsider.purse, ())
         self.mine(now, [self.outsider.split([self.chain.active[1].txs[0].coin()], CUSTOMERS)])
@@ -49,22 +53,32 @@ class Quorum:
         for user in STAFF[node.name]:
             node.configure(*account(user, "payer,approver"))
 
+    def create_wallet(self, name: str, wallet: str, has_fallback: bool) -> None:
+        terms: dict[str, Any] = {"quorum": {"fallback": self.holder.terms}} if has_fallback else {}
+        self.nodes[name].call("createwallet", wallet, **terms)
+        self.wallets.append(wallet)
+        self.with_fallback += [wallet] * has_fallback
+        for member in NAMES:
+            self.wait_for_wallets(member)
+        self.in_use.append(wallet)
+
     @property
     def running(self) -> list[Process]:
         return [node for node in self.nodes.values() if node.is_running]
 
-    def call(self, name: str, method: str, *args: Any, **named: Any) -> Any:
+    def call(self, name: str, method: str, *args: Any, wallet: str | None = None, **named: Any) -> Any:
         """A wallet call by the member's administrator, who never answers a payment request."""
-        return self.nodes[name].call(method, *args, wallet=WALLET, **named)
+        return self.nodes[name].call(method, *args, wallet=wallet or self.wallet, **named)
 
     def wait_for_links(self) -> None:
         wait_for_links(self.running)
 
-    def wait_for_wallet(self, name: str) -> None:
-        eventually(lambda: expect(WALLET in self.nodes[name].call("listwallets"), f"{name} has not loaded the wallet"))
+    def wait_for_wallets(self, name: str) -> None:
+        node = self.nodes[name]
+        eventually(lambda: expect({*self.wallets} <= {*node.call("listwallets")}, f"{name} has not loaded a wallet"))
 
     def wallet_directory(self, name: str) -> Path:
-        return self.nodes[name].directory / "regtest/wallets" / WALLET
+        return self.nodes[name].directory / "regtest/wallets" / self.wallet
 
     def new_recipient(self) -> tuple[str, bytes]:
         script = self.outsider.new_script()

@@ -6,7 +6,6 @@ from copy import deepcopy
 import machines
 from administrators import PASSPHRASE, check_policy, unlock_on
 from books import NAMES
-from calls import WALLET
 from company import Backup, Company, NothingToDo
 from process import DEADLINE_S, Failure
 
@@ -68,7 +67,7 @@ def restore(company: Company) -> None:
     with company.step(f"{name} loses its wallet, and is restored from {backup.path.name} ({old.policy})"):
         machines.launch(company, name)
         secret = {"passphrase": PASSPHRASE} if old.is_encrypted else {}
-        company.call(name, "restorewallet", WALLET, str(backup.path), True, **secret)
+        company.call(name, "restorewallet", company.quorum.wallet, str(backup.path), True, **secret)
         member.is_loaded = True
     if member.is_locked:
         unlock_on(company, name)

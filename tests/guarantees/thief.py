@@ -38,7 +38,8 @@ def steal_through_others(company: Company) -> None:
             return
         invoice.is_held, invoice.may_fail = not company.members[name].broadcasts, True
         node = company.quorum.nodes[name]
-        invoice.calls.append(Call(node, THIEF, "sendpsbt", company.books.now, psbt=psbt, ask_others=True, wait=False))
+        params = {"psbt": psbt, "ask_others": True, "wait": False}
+        invoice.calls.append(Call(node, company.quorum.wallet, THIEF, "sendpsbt", company.books.now, **params))
         payers.follow(company, invoice, invoice.calls[0], 2 * SIGNING_S)
 
 

@@ -7,13 +7,14 @@ from books import NAMES, THRESHOLD, Books, Invoice, Rejection
 
 
 class Violation(NamedTuple):
-    guarantee: int
+    # None for a promise that the manual makes on another page.
+    guarantee: int | None
     kind: str
     detail: str
 
     @property
     def name(self) -> str:
-        return f"G{self.guarantee} {self.kind}"
+        return f"G{self.guarantee} {self.kind}" if self.guarantee else self.kind
 
 
 def against_member(books: Books, name: str, coordinator: str) -> Iterator[Violation]:

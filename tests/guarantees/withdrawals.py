@@ -63,7 +63,7 @@ def replace(company: Company) -> None:
     known = set(company.listings.requests)
     with company.step(f"{invoice.user} calls {method} for {invoice} on {name}"):
         invoice.may_fail = True
-        call = Call(company.quorum.nodes[name], invoice.user, method, txid=txid, fee_rate=80)
+        call = Call(company.quorum.nodes[name], company.quorum.wallet, invoice.user, method, txid=txid, fee_rate=80)
 
     def has_ended() -> bool:
         for member in company.present:

@@ -1,0 +1,93 @@
+"""Acts of a move to a fresh key, as fresh-key.md describes it."""
+
+from itertools import product
+
+import upkeep
+from blocks import Tx
+from books import FIRST, NAMES, RELATED, SUCCESSOR
+from company import Company, NothingToDo
+from policies import SMALL_SATS
+from verdicts import Violation
+
+DEPOSIT_SATS = 9 * SMALL_SATS
+
+
+def retired(company: Company) -> list[str]:
+    return [name for name in NAMES if company.members[name].has_retired]
+
+
+def unretired(company: Company) -> list[str]:
+    return [name for name in NAMES if not company.members[name].has_retired]
+
+
+def create_successor(company: Company, has_fallback: bool) -> None:
+    """Customers pay it at once, so that it could pay any invoice a second time."""
+    quorum, name = company.quorum, company.choose(NAMES)
+    with company.step(f"{name} creates {SUCCESSOR}" + " with a fallback key" * has_fallback):
+        company.books.unpaid_addresses = [company.call(each, "getnewaddress") for each in NAMES * 2]
+        quorum.create_wallet(name, SUCCESSOR, has_fallback)
+        for each, member in company.members.items():
+            company.call(each, "setsigningpolicy", member.policy.document(quorum.peer_ids), wallet=SUCCESSOR)
+            backup = str(quorum.nodes[each].directory / "successor.backup")
+            company.call(each, "backupwallet", backup, wallet=SUCCESSOR)
+            company.call(each, "verifysharebackup", backup)
+        addresses = [company.call(each, "getnewaddress", wallet=SUCCESSOR) for each in NAMES]
+        quorum.mine(company.books.now, [quorum.deposit(address, DEPOSIT_SATS) for address in addresses])
+
+
+def retire(company: Company) -> None:
+    name = company.choose([name for name in unretired(company) if name in company.present])
+    with company.step(f"the administrator of {name} retires {FIRST}"):
+        company.call(name, "retirewallet", SUCCESSOR, wallet=FIRST)
+        company.members[name].has_retired = True
+
+
+def record_move(company: Company, tx: Tx, what: str) -> None:
+    company.books.moves.append(tx.txid)
+    owners = [company.owners.wallet_of(output.script) for output in tx.outputs]
+    if set(owners) != {SUCCESSOR}:
+        company.story.report(Violation(None, f"{what}-missed-successor", f"the outputs of {tx.txid[:8]} pay {owners}"))
+
+
+def move(company: Company) -> None:
+    """A member that has not retired the wallet sees an ordinary payment, which its operator may have to approve."""
+    name, max_inputs = upkeep.someone_able(company, retired(company)), company.choose((1, 2, 100, 100))
+    with company.step(f"{name} moves up to {max_inputs} coins"):
+        tx = upkeep.carry_out(company, name, FIRST, "movecoins", unretired(company), max_inputs=max_inputs, fee_rate=20)
+    if tx:
+        record_move(company, tx, "move")
+        if company.chance(0.6):
+            bump(company, tx)
+
+
+def bump(company: Company, move: Tx) -> None:
+    name = company.choose(company.present)
+    with company.step(f"{name} bumps the move {move.txid[:8]}"):
+        tx = upkeep.carry_out(company, name, FIRST, "bumpfee", unretired(company), txid=move.txid, fee_rate=80)
+    assert tx
+    record_move(company, tx, "bump" if company.members[name].has_retired else "bump-by-unretired-member")
+
+
+def deposit_late(company: Company) -> None:
+    address = company.choose(company.books.unpaid_addresses)
+    with company.step(f"a customer pays an old address of {FIRST}"):
+        company.books.unpaid_addresses.remove(address)
+        company.quorum.mine(company.books.now, [company.quorum.deposit(address, DEPOSIT_SATS)])
+
+
+def rehearse_freeze(company: Company) -> None:
+    """Freezes one wallet and then the other. Only the first result must name the related wallet."""
+    if len(company.present) < len(NAMES):
+        raise NothingToDo
+    name, wallets = company.choose(retired(company)), company.random.sample(company.quorum.wallets, 2)
+    with company.step(f"the administrator of {name} freezes {' and then '.join(wallets)}, and all lift the freezes"):
+        for wallet in wallets:
+            said = company.call(name, "freezewallet", "a drill", wallet=wallet).get("warnings", [])
+            is_named, is_due = RELATED[wallet] in str(said), wallet == wallets[0]
+            if is_named != is_due:
+                kind = "freeze-omits-related-wallet" if is_due else "freeze-names-frozen-wallet"
+                company.story.report(Violation(None, kind, f"freezewallet of {wallet} on {name} warns {said}"))
+        places = [*product(NAMES, wallets)]
+        company.wait(lambda: all(company.warnings(each, "wallet_frozen", wallet) for each, wallet in places))
+        for each, wallet in places:
+            company.call(each, "unfreezewallet", wallet=wallet)
