@@ -87,7 +87,7 @@ def remedy(world: World) -> None:
     world.shared.is_lost = True
     newer = world.confirm(world.outsider.pay([world.output()]))
     world.check()
-    world.poller.demand_despite_warning(newer.coin(), world.patience_s)
+    world.poller.demand_despite_warning(newer.txid, world.patience_s)
     outages.send_one_away(world)
     scans.reindex_on(world, outages.choose(world), "-reindex")
 

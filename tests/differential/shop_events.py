@@ -1,17 +1,21 @@
 """Events that could hide a deposit from a shop: its member learns of it late, or goes away before telling the shop."""
 
 from collections.abc import Callable
+from contextlib import suppress
 
 import outages
 from checks import DAY_S
-from process import Failure, Process, eventually, expect
+from process import Difference, Failure, Process, eventually, expect
+from shops import Shop
 from world import World
 
 # Takes a member away, and returns the step that brings it back without waiting for the others.
 Outage = Callable[[World, Process], Callable[[], object]]
 
-# More deposits than a member runs scripts at once.
-BURST = 20
+# More deposits than the 32 scripts that a wallet runs at once.
+BURST = 36
+# How long a member that is alone gets to tell its shop of a deposit.
+ALONE_S = 5
 
 
 def stopped(world: World, member: Process) -> Callable[[], object]:
@@ -50,13 +54,14 @@ def cut_off(world: World, member: Process) -> Callable[[], object]:
     return resume
 
 
-def any_outage(world: World) -> Outage:
-    return world.random.choice((stopped, killed, unloaded))
+def down(world: World) -> Outage:
+    return world.random.choice((stopped, killed))
 
 
-def late_lease(world: World, member: Process, outage: Outage, days: int = 0) -> None:
-    """A member misses a lease, and gets the blocks that pay it while the other members do not answer."""
+def late_lease(world: World, shop: Shop, outage: Outage, days: int = 0) -> None:
+    """A shop's member misses a lease, and gets the blocks that pay it while the other members do not answer."""
     outages.gather(world)
+    member = shop.member
     world.note(f"{member.name} is {outage.__name__}")
     known = world.output(address=world.hand_out(world.ask(member, "getnewaddress")))
     bring_back = outage(world, member)
@@ -73,29 +78,31 @@ def late_lease(world: World, member: Process, outage: Outage, days: int = 0) -> 
     bring_back()
     world.wait_for_wallet()
     world.chain.deliver(member)
-    if member is world.poller.member:
-        world.poller.demand_despite_warning(newer.coin(), world.patience_s)
+    if shop is world.poller:
+        world.poller.demand_despite_warning(newer.txid, world.patience_s)
     else:
-        world.ask(member, "getbalance")
+        # The member may report what it knows so far, but need not.
+        with suppress(Difference):
+            eventually(lambda: expect(shop.has_heard_of(deposits[1].txid), "the shop has heard nothing"), ALONE_S)
     for other in others:
         other.resume()
     world.wait_for_links()
 
 
 def late_lease_for_poller(world: World) -> None:
-    late_lease(world, world.poller.member, world.random.choice((stopped, killed)))
+    late_lease(world, world.poller, down(world))
 
 
 def cut_off_poller(world: World) -> None:
-    late_lease(world, world.poller.member, cut_off)
+    late_lease(world, world.poller, cut_off)
 
 
 def late_lease_for_script(world: World) -> None:
-    late_lease(world, world.notified.member, any_outage(world))
+    late_lease(world, world.notified, unloaded if world.one_in(4) else down(world))
 
 
 def week_without_webhooks(world: World) -> None:
-    late_lease(world, world.receiver.member, any_outage(world), days=8)
+    late_lease(world, world.receiver, down(world), days=8)
 
 
 def expect_parallel(hanging: list[tuple[str, str]]) -> None:

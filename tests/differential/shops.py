@@ -72,6 +72,9 @@ class Shop(ABC):
     def check_books(self, deposits: Deposits) -> None: ...
 
     @abstractmethod
+    def has_heard_of(self, txid: str) -> bool: ...
+
+    @abstractmethod
     def close(self) -> None:
         """Call it after the member has ended."""
 
@@ -125,16 +128,20 @@ class Poller(Shop):
                 self.books.update(credits(row))
             self._cursor, self._error = answer["lastblock"], ""
 
-    def demand_despite_warning(self, deposit: OutPoint, seconds: float) -> None:
+    def demand_despite_warning(self, txid: str, seconds: float) -> None:
         """A member that may have missed older deposits must warn, and still list this one."""
 
         def attempt() -> None:
             self.poll()
-            expect(deposit in self.books, f"its member does not list the newer deposit {deposit}{self._error}")
+            expect(self.has_heard_of(txid), f"its member does not list the newer deposit {txid}{self._error}")
             warnings = self.member.call("getwalletinfo", wallet=self.wallet).get("warnings")
             expect(warnings, "its member does not warn that it may have missed deposits")
 
         self.demand(attempt, seconds)
+
+    def has_heard_of(self, txid: str) -> bool:
+        with self._lock:
+            return any(coin.txid == txid for coin in self.books)
 
     def check_books(self, deposits: Deposits) -> None:
         with self._lock:
@@ -172,6 +179,9 @@ class Notified(Shop):
         with (self.directory / "gate").open() as gate:
             fcntl.flock(gate, fcntl.LOCK_EX)
             yield
+
+    def has_heard_of(self, txid: str) -> bool:
+        return (self.directory / f"{txid}.json").exists()
 
     def check_books(self, deposits: Deposits) -> None:
         books: dict[OutPoint, Credit] = {}
@@ -213,13 +223,16 @@ class WebhookReceiver(Shop):
         threading.Thread(target=self._server.serve_forever).start()
         member.configure(f"webhook=http://127.0.0.1:{self._server.server_port}/", "webhookevents=deposit")
 
-    def books(self, wallet: str) -> dict[str, int]:
-        latest = {event["data"]["txid"]: event for event in [*self._events.values()] if event["wallet"] == wallet}
+    def books(self) -> dict[str, int]:
+        latest = {event["data"]["txid"]: event for event in [*self._events.values()] if event["wallet"] == self.wallet}
         confirmed = (event["data"] for event in latest.values() if event["type"] == "deposit.confirmed")
         return {row["txid"]: sats(row["amount"]) for row in confirmed}
 
+    def has_heard_of(self, txid: str) -> bool:
+        return txid in self.books()
+
     def check_books(self, deposits: Deposits) -> None:
-        deposits.compare_gains("the book", self.books(self.wallet))
+        deposits.compare_gains("the book", self.books())
 
     def close(self) -> None:
         self._server.shutdown()
