@@ -100,7 +100,9 @@ pub(super) async fn getaddressesbylabel(ctx: Ctx, args: Args) -> RpcResult {
     let (mut out, mut found) = (Value::obj(), false);
     select::query(wallet.as_ref(), |ledger| {
         ledger.with_address_book(&mut |book| {
-            for (script, _, purpose) in book.filter(|(_, known, _)| *known == label) {
+            let mut entries: Vec<_> = book.filter(|(_, known, _)| *known == label).collect();
+            entries.sort_by_cached_key(|&(script, ..)| params::address_order(script));
+            for (script, _, purpose) in entries {
                 let Some(address) = params::address_of(script, network) else { continue };
                 out.push(
                     &address.to_string(),

@@ -1,5 +1,7 @@
 //! `listaddressgroupings`: addresses that past transactions show to be of one owner.
 
+use std::collections::BTreeSet;
+
 use bitcoin::Amount;
 use tss_wallet::wallet::groupings::{Groupings, OwnOutput};
 
@@ -16,8 +18,12 @@ pub(super) async fn listaddressgroupings(ctx: Ctx, _args: Args) -> RpcResult {
     let network = ctx.wallets()?.network();
     select::query(wallet.as_ref(), |ledger| {
         let balances = ledger.address_balances();
-        let groups = groupings(ledger).into_groups().map(|group| {
-            Value::arr(group.iter().filter_map(|script| {
+        let found: Vec<_> = groupings(ledger).into_groups().collect();
+        let mut sorted: Vec<BTreeSet<_>> =
+            found.iter().map(|group| group.iter().map(|script| params::address_order(script)).collect()).collect();
+        sorted.sort();
+        let groups = sorted.into_iter().map(|group| {
+            Value::arr(group.into_iter().filter_map(|(_, script)| {
                 let address = params::address_of(script, network)?;
                 let balance = balances.get(script).copied().unwrap_or(Amount::ZERO);
                 let mut shown = vec![Value::from(address), balance.into()];

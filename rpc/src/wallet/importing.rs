@@ -1,7 +1,7 @@
 //! `importdescriptors`. Core's own parser reads the descriptors; a wallet without a script engine takes public ones only.
 //!
-//! A request that fails does not end the others; each has its own answer. Source: Core's `wallet/rpc/backup.cpp`,
-//! `ProcessDescriptorImport`.
+//! A request that fails does not end the others; each has its own answer. Only a value of the wrong JSON type fails the
+//! call. Source: Core's `wallet/rpc/backup.cpp`, `ProcessDescriptorImport`.
 
 use bitcoin::{Network, ScriptBuf};
 use tss_wallet::wallet::descriptors::with_checksum;
@@ -9,7 +9,7 @@ use tss_wallet::wallet::keychain::imported::Scripts;
 
 use crate::args::{self, Args};
 use crate::backend::Ctx;
-use crate::error::{Explained, RpcError};
+use crate::error::{Explained, RpcError, code};
 use crate::json::Value;
 use crate::table::RpcResult;
 
@@ -35,12 +35,26 @@ pub(super) async fn importdescriptors(ctx: Ctx, args: Args) -> RpcResult {
     let mut lowest = tip_time;
     let mut rescan = false;
     let mut out = Vec::with_capacity(requests.len());
+    let mut malformed = None;
     for request in requests {
-        let timestamp = timestamp_of(request, now)?.max(1);
         let mut warnings = Vec::new();
-        let done = import_one(&ctx, wallet.as_ref(), request, timestamp, &mut warnings).await;
+        let read = match timestamp_of(request, now) {
+            Ok(timestamp) => {
+                lowest = lowest.min(timestamp.max(1));
+                read_request(&ctx, wallet.as_ref(), request, timestamp.max(1), &mut warnings).await
+            }
+            Err(error) => Err(error),
+        };
+        let done = match read {
+            Ok(request) => import_one(&ctx, wallet.as_ref(), request, &mut warnings).await,
+            Err(error) if matches!(error.code, code::RPC_TYPE_ERROR | code::RPC_MISC_ERROR) => {
+                // Unlike Core, still scan for the descriptors that were imported before this one.
+                malformed = Some(error);
+                break;
+            }
+            Err(error) => Err(error),
+        };
         rescan |= done.is_ok();
-        lowest = lowest.min(timestamp);
         let mut answer = Value::obj().with("success", done.is_ok());
         if let Err(error) = done {
             answer.push("error", Explained::from(error).to_value());
@@ -53,7 +67,7 @@ pub(super) async fn importdescriptors(ctx: Ctx, args: Args) -> RpcResult {
     if rescan {
         let scanned = wallet.rescan_from(u64::try_from(lowest).unwrap_or_default()).await?;
         let scanned = i64::try_from(scanned).unwrap_or(i64::MAX);
-        if scanned > lowest {
+        if scanned > lowest && malformed.is_none() {
             let cause = likely_cause(&ctx).await?;
             for (request, answer) in requests.iter().zip(&mut out) {
                 let timestamp = timestamp_of(request, now)?;
@@ -63,7 +77,7 @@ pub(super) async fn importdescriptors(ctx: Ctx, args: Args) -> RpcResult {
             }
         }
     }
-    Ok(Value::Arr(out))
+    malformed.map_or(Ok(Value::Arr(out)), Err)
 }
 
 /// What Core thinks of blocks that are missing.
@@ -106,7 +120,6 @@ async fn tip_times(ctx: &Ctx, wallet: &dyn WalletHandle) -> Result<(i64, i64)> {
 }
 
 fn timestamp_of(request: &Value, now: i64) -> Result<i64> {
-    args::obj_of(request)?;
     match request.find("timestamp") {
         Some(value @ Value::Num(_)) => args::int_of(value),
         Some(Value::Str(text)) if text == "now" => Ok(now),
@@ -159,13 +172,24 @@ fn wanted(request: &Value) -> Result<Wanted> {
     })
 }
 
-async fn import_one(
+/// One element of the argument `requests`.
+struct Request<'a> {
+    text: &'a str,
+    timestamp: i64,
+    wanted: Wanted,
+    parsed: Parsed,
+    /// Empty for a wallet without a script engine.
+    branches: Vec<DescriptorFacts>,
+    range: Range,
+}
+
+async fn read_request<'a>(
     ctx: &Ctx,
     wallet: &dyn WalletHandle,
-    request: &Value,
+    request: &'a Value,
     timestamp: i64,
     warnings: &mut Vec<String>,
-) -> Result<()> {
+) -> Result<Request<'a>> {
     let text = match request.find("desc") {
         Some(desc) => args::str_of(desc)?,
         None => return Err(RpcError::invalid_parameter("Descriptor not found.")),
@@ -187,6 +211,16 @@ async fn import_one(
         ));
     }
     let range = range_of(wallet, request, parsed.ranged, warnings)?;
+    Ok(Request { text, timestamp, wanted, parsed, branches, range })
+}
+
+async fn import_one(
+    ctx: &Ctx,
+    wallet: &dyn WalletHandle,
+    request: Request<'_>,
+    warnings: &mut Vec<String>,
+) -> Result<()> {
+    let Request { text, timestamp, wanted, parsed, branches, range } = request;
     let takes_keys = wallet.scripts().is_some() && wallet.settings().private_keys_enabled;
     refuse_combinations(text, &wanted, &parsed, takes_keys)?;
     let not_added = |error: RpcError| error.reworded(format!("Could not add descriptor '{text}': {}", error.message));

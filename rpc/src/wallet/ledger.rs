@@ -296,7 +296,12 @@ impl Ledger for Wallet {
                 view.descriptors.push((owner.stored().desc.clone(), owner.stored().active.is_some()));
             }
         }
-        generated.chain(imported.into_values()).collect()
+        let mut imported: Vec<_> = imported.into_values().collect();
+        // Core sorts by the public key, not by the text.
+        imported.sort_by_cached_key(|view| {
+            view.xpub.parse::<bitcoin::bip32::Xpub>().ok().map(|xpub| xpub.public_key.serialize())
+        });
+        generated.chain(imported).collect()
     }
 
     fn imported_key_descriptors(&self) -> Vec<String> {

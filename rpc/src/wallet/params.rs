@@ -85,6 +85,14 @@ pub(super) fn address_text(script: &Script, network: Network) -> Option<String> 
     address_of(script, network).map(|address| address.to_string())
 }
 
+/// The key by which Core sorts addresses: the variant of `CTxDestination`, then the bytes.
+pub(super) fn address_order(script: &Script) -> (usize, &Script) {
+    let is_anchor = script.as_bytes() == [0x51, 0x02, 0x4e, 0x73];
+    let types =
+        [script.is_p2pkh(), script.is_p2sh(), script.is_p2wsh(), script.is_p2wpkh(), script.is_p2tr(), is_anchor];
+    (types.iter().position(|is_it| *is_it).unwrap_or(types.len()), script)
+}
+
 // ---------------------------------------------------------------------------------------------------------------------
 // Options objects
 

@@ -17,21 +17,19 @@ pub(super) async fn getreceivedbyaddress(ctx: Ctx, args: Args) -> RpcResult {
     let wallet = select::synced(&ctx).await?;
     let network = ctx.wallets()?.network();
     let script = params::address_script(args.str(0)?, network, "Invalid Bitcoin address")?;
-    let counted = counted(&args, 1, 2)?;
-    select::query(wallet.as_ref(), |ledger| total(ledger, &[&script], counted))?
+    select::query(wallet.as_ref(), |ledger| total(ledger, &[&script], &args))?
 }
 
 pub(super) async fn getreceivedbylabel(ctx: Ctx, args: Args) -> RpcResult {
     let wallet = select::synced(&ctx).await?;
     let label = params::label(args.get(0))?;
-    let counted = counted(&args, 1, 2)?;
     select::query(wallet.as_ref(), |ledger| {
         let mut sum = Err(RpcError::wallet("Label not found in wallet"));
         ledger.with_address_book(&mut |book| {
             let scripts: Vec<&Script> =
                 book.filter(|(_, known, _)| *known == label).map(|(script, ..)| script).collect();
             if !scripts.is_empty() {
-                sum = total(ledger, &scripts, counted);
+                sum = total(ledger, &scripts, &args);
             }
         });
         sum
@@ -49,11 +47,11 @@ fn add(one: Amount, other: Amount) -> Amount {
     one.checked_add(other).unwrap_or(Amount::MAX)
 }
 
-fn total(ledger: &dyn Ledger, scripts: &[&Script], counted: Counted) -> RpcResult {
+fn total(ledger: &dyn Ledger, scripts: &[&Script], args: &Args) -> RpcResult {
     if !scripts.iter().any(|script| ledger.is_mine(script)) {
         return Err(RpcError::wallet("Address not found in wallet"));
     }
-    let amounts = ledger.tallies(scripts, counted).into_iter().flatten().map(|tally| tally.amount);
+    let amounts = ledger.tallies(scripts, counted(args, 1, 2)?).into_iter().flatten().map(|tally| tally.amount);
     Ok(amounts.fold(Amount::ZERO, add).into())
 }
 
@@ -71,7 +69,11 @@ fn each_tally(
     };
     match only {
         Some(script) => ledger.label(script).iter().for_each(|label| tally((vec![script], vec![label]))),
-        None => ledger.with_address_book(&mut |book| tally(book.map(|(script, label, _)| (script, label)).unzip())),
+        None => ledger.with_address_book(&mut |book| {
+            let mut entries: Vec<_> = book.map(|(script, label, _)| (script, label)).collect();
+            entries.sort_by_cached_key(|&(script, _)| params::address_order(script));
+            tally(entries.into_iter().unzip());
+        }),
     }
 }
 

@@ -38,7 +38,11 @@ pub(super) async fn signrawtransactionwithwallet(ctx: Ctx, args: Args) -> RpcRes
     }
     let sighash = params::sighash(args.get(2))?.unwrap_or(SighashType(0));
     wallet.synced().await?;
-    let signed = wallet.sign_transaction(tx, &prevouts, sighash).await?;
+    let mut signed = wallet.sign_transaction(tx, &prevouts, sighash).await?;
+    // In Core, the errors come from the descriptors that have tried to sign.
+    if !signed.errors.is_empty() && select::query(wallet.as_ref(), |ledger| ledger.descriptors().is_empty())? {
+        signed.errors.clear();
+    }
     signed_value(&signed, &prevouts)
 }
 

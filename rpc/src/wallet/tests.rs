@@ -410,6 +410,12 @@ fn private_descriptors_are_refused_one_by_one() {
 }
 
 #[test]
+fn a_wrong_json_type_fails_the_whole_import() {
+    let wrong = refused("importdescriptors", r#"[[{"desc":"wpkh(tpub)#x","timestamp":0,"active":1}]]"#);
+    assert_eq!(wrong, (-3, "JSON value of type number is not of expected type bool".to_owned()));
+}
+
+#[test]
 fn address_types_reach_the_wallet() {
     let wallets = plain();
     call_at(&wallets, None, "getnewaddress", r#"["tabby","bech32m"]"#).unwrap();

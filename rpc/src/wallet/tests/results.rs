@@ -442,6 +442,24 @@ fn since_a_block_comes_with_the_block_to_ask_from_next() {
 }
 
 #[test]
+fn the_address_book_is_listed_in_cores_order() {
+    let legacy = "mqEpSzkqEfDTYoVG3xbGFZK7cT8nejpGc9";
+    let sorted = [legacy, "2MtzctZSaRrq5DGiYdqYuDMHB7oXi47ptoD", OURS, "bcrt1pfeesnyr2tx"];
+    let entry = |address: &&str| BookEntry { script: script(address), label: "tabby".to_owned(), purpose: None };
+    let wallets = one(TwinWallet::new("w", Records { book: sorted.iter().rev().map(entry).collect(), ..records() }));
+    let rows = call_at(&wallets, None, "listreceivedbyaddress", "[0,true]").unwrap();
+    let listed: Vec<_> = rows.as_arr().unwrap().iter().map(|row| row.member("address").val_str()).collect();
+    assert_eq!(listed, sorted);
+    assert_eq!(keys(&call_at(&wallets, None, "getaddressesbylabel", r#"["tabby"]"#).unwrap()), sorted);
+}
+
+#[test]
+fn a_wallet_without_descriptors_has_no_signing_errors() {
+    let tx = bitcoin::consensus::encode::serialize_hex(records().txs[1].tx.as_ref());
+    assert_eq!(keys(&call("signrawtransactionwithwallet", &format!("[\"{tx}\"]")).unwrap()), ["hex", "complete"]);
+}
+
+#[test]
 fn addresses_spent_together_are_one_group() {
     let groups = ask("listaddressgroupings", "[]").compact();
     assert_eq!(groups, format!("[[[\"{OURS}\",0.00000000,\"tabby\"]]]"));
