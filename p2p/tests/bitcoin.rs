@@ -7,6 +7,8 @@ mod addresses;
 mod blocks;
 #[path = "bitcoin/client.rs"]
 mod client;
+#[path = "bitcoin/departed.rs"]
+mod departed;
 #[path = "bitcoin/extra.rs"]
 mod extra;
 #[path = "bitcoin/gossip.rs"]

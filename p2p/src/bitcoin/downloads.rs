@@ -27,6 +27,14 @@ struct PeerDownloads {
     stalling_since: Option<Duration>,
 }
 
+/// The requests that were open when a peer left. Its last messages may answer them.
+#[derive(Debug, Default)]
+pub(crate) struct Owed {
+    pub(crate) blocks: HashSet<BlockHash>,
+    /// Those of which a part is here, from a compact block of this peer.
+    pub(crate) partial: HashSet<BlockHash>,
+}
+
 /// Why a peer must go.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Late {
@@ -77,11 +85,6 @@ impl Downloads {
 
     pub(crate) fn is_partial(&self, peer: PeerId, hash: &BlockHash) -> bool {
         self.peers.get(&peer).is_some_and(|entry| entry.partial.contains(hash))
-    }
-
-    /// Blocks of which a part is here from this peer.
-    pub(crate) fn partials(&self, peer: PeerId) -> Vec<BlockHash> {
-        self.peers.get(&peer).map(|entry| entry.partial.iter().copied().collect()).unwrap_or_default()
     }
 
     /// Blocks asked for.
@@ -136,16 +139,16 @@ impl Downloads {
     }
 
     /// The peer is gone; what it was asked for may be asked from others.
-    pub(crate) fn forget_peer(&mut self, peer: PeerId) {
-        if let Some(entry) = self.peers.remove(&peer) {
-            for block in entry.blocks {
-                let Some(holders) = self.in_flight.get_mut(&block.hash) else { continue };
-                holders.retain(|id| *id != peer);
-                if holders.is_empty() {
-                    self.in_flight.remove(&block.hash);
-                }
+    pub(crate) fn forget_peer(&mut self, peer: PeerId) -> Owed {
+        let entry = self.peers.remove(&peer).unwrap_or_default();
+        for block in &entry.blocks {
+            let Some(holders) = self.in_flight.get_mut(&block.hash) else { continue };
+            holders.retain(|id| *id != peer);
+            if holders.is_empty() {
+                self.in_flight.remove(&block.hash);
             }
         }
+        Owed { blocks: entry.blocks.iter().map(|block| block.hash).collect(), partial: entry.partial }
     }
 
     /// Chooses from `missing`, the blocks without data in ascending height, some maybe in flight. `window_end` is the

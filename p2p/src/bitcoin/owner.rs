@@ -11,6 +11,7 @@ mod blocks;
 mod commands;
 mod compact;
 mod connections;
+mod departed;
 mod dials;
 mod extra;
 mod fetch;
@@ -28,7 +29,7 @@ mod transactions;
 mod turns;
 mod work;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -50,9 +51,8 @@ use super::inbox::Inbox;
 use super::message::MessageError;
 use super::net_addr::Gossip;
 use super::peer::{Peer, Transport};
-use super::socket::SocketEvent;
-use super::transport::{Opening, TransportError};
-use super::wire::Frame;
+use super::socket::{Incoming, SocketEvent};
+use super::transport::Opening;
 use dials::Dials;
 
 /// Socket events waiting for the owner. Messages are not among them: each peer has its own queue.
@@ -97,6 +97,8 @@ pub(super) struct Owner {
     /// Given to every socket task.
     events_in: mpsc::Sender<SocketEvent>,
     peers: BTreeMap<PeerId, Box<Peer>>,
+    /// Peers whose socket has closed, with messages that still count. The first has the next turn.
+    departed: VecDeque<departed::Departed>,
     next_id: PeerId,
     /// Peers that get a turn in the next round.
     due: BTreeSet<PeerId>,
@@ -171,6 +173,7 @@ impl Owner {
             events,
             events_in,
             peers: BTreeMap::new(),
+            departed: VecDeque::new(),
             next_id: 0,
             due: BTreeSet::new(),
             told_peers: 0,
@@ -198,7 +201,7 @@ impl Owner {
         let runtime = self.runtime.clone();
         self.take_anchors();
         while !self.inbox.is_stopping() {
-            let idle = self.due.is_empty() && self.inbox.is_empty();
+            let idle = self.due.is_empty() && self.departed.is_empty() && self.inbox.is_empty();
             let first = if idle { runtime.block_on(self.wait()) } else { None };
             self.work(first);
         }
@@ -235,6 +238,7 @@ impl Owner {
             let Some(event) = self.inbox.take_event() else { break };
             self.chain_event(event);
         }
+        self.departed_turn();
         self.round();
         if self.last_tick.elapsed() >= TICK {
             self.tick();
@@ -251,6 +255,7 @@ impl Owner {
             self.with_peer(id, |owner, peer| owner.service(peer));
         }
         self.due.extend(self.peers.keys());
+        self.age_departed();
         self.check_extra_peers();
         self.dial_due();
         self.sweep();
@@ -306,24 +311,8 @@ impl Owner {
                     peer.session = session.map(|id| super::wire::hex(&id)).unwrap_or_default();
                 }
             }
-            SocketEvent::Closed { id, reason } => {
-                if let Some(peer) = self.peers.get_mut(&id) {
-                    peer.collect_messages(self.chain.now());
-                    peer.closed = Some(reason);
-                    self.due.insert(id);
-                }
-            }
+            SocketEvent::Closed { id, reason } => self.depart(id, &reason),
         }
-    }
-
-    /// Ends a peer whose socket has closed.
-    fn closed(&mut self, peer: &Peer, reason: &TransportError) -> Halt {
-        self.retry_with_v1(peer);
-        gone(match reason {
-            TransportError::ByPeer => format!("socket closed, {}", peer.disconnecting()),
-            TransportError::Io(error) => format!("socket recv error, {}: {error}", peer.disconnecting()),
-            error => format!("{error}, peer={}", peer.id),
-        })
     }
 
     /// Dials a departing peer again with v1 if it never answered our v2 handshake.
@@ -335,7 +324,14 @@ impl Owner {
         }
     }
 
-    fn process(&mut self, peer: &mut Peer, frame: &Frame) -> Step {
+    fn process(&mut self, peer: &mut Peer, incoming: &Incoming) -> Step {
+        let frame = match &incoming.message {
+            Ok(frame) => frame,
+            Err((error, _)) => {
+                tracing::debug!(target: "net", "{error}, peer={}", peer.id);
+                return Ok(());
+            }
+        };
         self.capture.message(peer.address, &frame.command, &frame.payload, true, self.chain.now());
         tracing::debug!(
             target: "net",
@@ -396,7 +392,7 @@ impl Owner {
 
     /// Sends, and notes it where `-capturemessages` wants it.
     fn send(&mut self, peer: &mut Peer, command: &str, payload: Vec<u8>) {
-        if !self.may_send(peer, command) {
+        if peer.closed || !self.may_send(peer, command) {
             return;
         }
         self.capture.message(peer.address, command, &payload, false, self.chain.now());

@@ -13,11 +13,12 @@ use bitcoin::{BlockHash, Txid, Wtxid};
 
 use super::chain::{HeaderRef, LowWorkSync};
 use super::connection::{ConnectionType, PeerId};
+use super::downloads::Owed;
 use super::net_addr::{Gossip, NetAddr};
 use super::permissions::Permissions;
 use super::rolling::RollingSet;
 use super::socket::{Incoming, Link, Outgoing};
-use super::transport::{self, Opening, TransportError};
+use super::transport::{self, Opening};
 
 /// Announcements remembered for each peer (Core's filter holds as many).
 const KNOWN_TXS: usize = 50_000;
@@ -61,6 +62,22 @@ const KNOWN_TYPES: [&str; 36] = [
     "wtxidrelay",
     "sendtxrcncl",
     "feature",
+];
+/// Messages whose only effect is on the answers to their sender.
+const REQUESTS: [&str; 13] = [
+    "getdata",
+    "getblocks",
+    "getheaders",
+    "getblocktxn",
+    "getaddr",
+    "mempool",
+    "ping",
+    "filterload",
+    "filteradd",
+    "filterclear",
+    "getcfilters",
+    "getcfheaders",
+    "getcfcheckpt",
 ];
 /// Core's `NET_MESSAGE_TYPE_OTHER`.
 const OTHER: &str = "*other*";
@@ -246,8 +263,10 @@ pub(crate) struct Peer {
     pub(crate) backlog: VecDeque<(Incoming, Duration)>,
     /// When the message being processed arrived.
     pub(crate) message_time: Duration,
-    /// Why the socket closed, if it has.
-    pub(crate) closed: Option<TransportError>,
+    /// The socket has closed: the peer is sent nothing, and asked for nothing.
+    pub(crate) closed: bool,
+    /// Empty while the peer is connected.
+    pub(crate) owed: Owed,
 
     pub(crate) txs: Option<TxRelay>,
     pub(crate) fee_filter_sent: u64,
@@ -343,7 +362,8 @@ impl Peer {
             getdata: VecDeque::new(),
             backlog: VecDeque::new(),
             message_time: now,
-            closed: None,
+            closed: false,
+            owed: Owed::default(),
             txs: None,
             fee_filter_sent: 0,
             next_fee_filter: Duration::ZERO,
@@ -463,13 +483,39 @@ impl Peer {
     /// unknown one is only logged, so it need not.
     pub(crate) fn next_message(&mut self) -> Option<Incoming> {
         let (next, _) = self.backlog.front()?;
-        let known = next.message.as_ref().is_ok_and(|frame| KNOWN_TYPES.contains(&frame.command.as_str()));
-        if known && self.link.is_congested() {
+        if next.is_one_of(&KNOWN_TYPES) && self.link.is_congested() {
             return None;
         }
-        let (next, time) = self.backlog.pop_front()?;
+        self.take_message(0)
+    }
+
+    /// Takes the message at this position of the backlog, even while the send buffer is full.
+    pub(crate) fn take_message(&mut self, at: usize) -> Option<Incoming> {
+        let (message, time) = self.backlog.remove(at)?;
         self.message_time = time;
-        Some(next)
+        Some(message)
+    }
+
+    /// The position in the backlog and the payload of the first message of a type.
+    pub(crate) fn first_queued(&self, command: &str) -> Option<(usize, &[u8])> {
+        self.backlog.iter().enumerate().find_map(|(at, (incoming, _))| {
+            let frame = incoming.message.as_ref().ok().filter(|frame| frame.command == command)?;
+            Some((at, frame.payload.as_slice()))
+        })
+    }
+
+    /// Whether the backlog waits until answers to the peer are prepared or sent.
+    pub(crate) fn awaits_answers(&self) -> bool {
+        !self.getdata.is_empty()
+            || self.link.is_congested()
+            || self.backlog.front().is_some_and(|(next, _)| next.is_one_of(&REQUESTS))
+    }
+
+    /// Drops the requests that can no longer be answered, and the announcements that can no longer be fetched.
+    pub(crate) fn close(&mut self) {
+        self.closed = true;
+        self.getdata = VecDeque::new();
+        self.backlog.retain(|(incoming, _)| !incoming.is_one_of(&REQUESTS) && !incoming.is_one_of(&["inv"]));
     }
 
     /// Bytes written to the socket since the last call.

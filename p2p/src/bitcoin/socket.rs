@@ -84,6 +84,12 @@ pub(crate) struct Incoming {
     _room: OwnedSemaphorePermit,
 }
 
+impl Incoming {
+    pub(crate) fn is_one_of(&self, commands: &[&str]) -> bool {
+        self.message.as_ref().is_ok_and(|frame| commands.contains(&frame.command.as_str()))
+    }
+}
+
 /// A message to write.
 #[derive(Debug)]
 pub(crate) struct Outgoing {

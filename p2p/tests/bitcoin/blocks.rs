@@ -18,7 +18,7 @@ use super::twin::{next_block, wall};
 use super::{Node, until};
 
 /// A node with a fresh chain of `height` blocks, and its first peer.
-fn node_and_peer(height: u32) -> (Node, Client) {
+pub fn node_and_peer(height: u32) -> (Node, Client) {
     let node = Node::start();
     node.chain.mine(height);
     let peer = Client::ready(node.address());
@@ -47,12 +47,12 @@ pub fn say_raw(peer: &mut Client, command: &str, payload: &[u8]) {
     peer.write(&frame);
 }
 
-fn say_compact(peer: &mut Client, block: &Block) {
+pub fn say_compact(peer: &mut Client, block: &Block) {
     // A nonce and two empty lists follow the header.
     say_raw(peer, "cmpctblock", &[serialize(&block.header), vec![0; 10]].concat());
 }
 
-fn offer_compact(peer: &mut Client, high_bandwidth: bool) {
+pub fn offer_compact(peer: &mut Client, high_bandwidth: bool) {
     peer.say(NetworkMessage::SendCmpct(SendCmpct { send_compact: high_bandwidth, version: 2 }));
     peer.sync();
 }
@@ -75,16 +75,16 @@ fn block_list(peer: &mut Client) -> Vec<Inventory> {
     items
 }
 
-fn await_getheaders(peer: &mut Client) {
+pub fn await_getheaders(peer: &mut Client) {
     peer.wait(|message| matches!(message, NetworkMessage::GetHeaders(_)));
 }
 
-fn await_request(peer: &mut Client, block: &Block) {
+pub fn await_request(peer: &mut Client, block: &Block) {
     let item = Inventory::WitnessBlock(block.block_hash());
     peer.wait(|message| matches!(message, NetworkMessage::GetData(items) if items.contains(&item)));
 }
 
-fn await_no_peers(node: &Node) {
+pub fn await_no_peers(node: &Node) {
     until("the peer is disconnected", || node.handle.peers().is_empty());
 }
 

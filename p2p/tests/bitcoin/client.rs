@@ -1,7 +1,7 @@
 //! A peer made by hand: it says what a test wants, and nothing else.
 
 use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
 use bitcoin::consensus::encode::{deserialize, serialize};
@@ -66,6 +66,11 @@ impl Client {
     pub fn write(&mut self, bytes: &[u8]) {
         // The node may have closed already; what follows shows it.
         let _ = self.stream.write_all(bytes);
+    }
+
+    /// Ends the connection without a reset, which could discard what was said.
+    pub fn hang_up(&self) {
+        self.stream.shutdown(Shutdown::Write).unwrap();
     }
 
     /// The next message, or `None` once the node closed.

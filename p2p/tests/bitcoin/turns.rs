@@ -1,16 +1,83 @@
 //! Peers take turns, a full send buffer pauses its peer, and inbound peers share an announcement timer.
 
 use std::net::TcpListener;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bitcoin::hashes::Hash;
 use bitcoin::p2p::message::NetworkMessage;
 use bitcoin::p2p::message_blockdata::Inventory;
-use keyless_p2p::bitcoin::Chain;
+use keyless_p2p::bitcoin::{Chain, ChainEvent, TxRef};
 
+use crate::blocks::{await_request, node_and_peer, unseen};
 use crate::client::Client;
 use crate::twin::{spend, wall};
 use crate::{Node, until};
+
+/// Far more than the operating system buffers.
+const FILLER_BYTES: u64 = 32_000_000;
+
+/// Congests the first peer.
+pub fn fill_send_buffer(node: &Node) {
+    let id = node.handle.peers()[0].id;
+    for _ in 0..FILLER_BYTES / 2_000_000 {
+        assert!(node.handle.send_raw(id, "filler", vec![0; 2_000_000]));
+    }
+}
+
+/// Makes the first peer's `getdata` wait for a block that is never connected.
+fn block_getdata(node: &Node, peer: &mut Client) {
+    let [block] = unseen(node);
+    let (hash, height) = (block.block_hash(), node.chain.tip().height + 1);
+    node.chain.accept_headers(&[block.header]).unwrap();
+    node.handle.notify(ChainEvent::NewBlock { hash, height });
+    peer.sync();
+    peer.say(NetworkMessage::GetData(vec![Inventory::WitnessBlock(hash)]));
+    until("the request arrived", || node.handle.peers()[0].bytes_recv_per_msg.contains_key("getdata"));
+}
+
+#[test]
+fn an_orphan_is_reconsidered_while_its_senders_getdata_waits() {
+    let (node, mut blocked) = node_and_peer(1);
+    let parent = spend(None, 1);
+    let child = spend(Some(parent.compute_txid()), 2);
+    node.chain.miss(parent.compute_txid());
+    blocked.say(NetworkMessage::Tx(child.clone()));
+    block_getdata(&node, &mut blocked);
+    let mut other = Client::ready(node.address());
+    other.say(NetworkMessage::Tx(parent));
+    until("the orphan was taken", || node.chain.has_transaction(TxRef::Wtxid(child.compute_wtxid())));
+    assert!(!node.handle.peers()[0].bytes_sent_per_msg.contains_key("block"));
+}
+
+#[test]
+fn a_waiting_getdata_does_not_make_the_thread_spin() {
+    let (node, mut blocked) = node_and_peer(1);
+    block_getdata(&node, &mut blocked);
+    let (started, before) = (Instant::now(), node.chain.calls().orphan_checks);
+    until("five turns have passed", || node.chain.calls().orphan_checks >= before + 5);
+    // An idle peer has ten turns a second. A slow machine only makes them rarer.
+    assert!(started.elapsed() >= Duration::from_millis(100));
+}
+
+#[test]
+fn a_requested_block_waits_neither_for_its_senders_getdata_nor_for_its_send_buffer() {
+    for is_congested in [false, true] {
+        let (node, mut peer) = node_and_peer(1);
+        let [first, second] = unseen(&node);
+        peer.say(NetworkMessage::Headers(vec![first.header, second.header]));
+        await_request(&mut peer, &second);
+        if is_congested {
+            fill_send_buffer(&node);
+        } else {
+            block_getdata(&node, &mut peer);
+        }
+        let pongs = node.sent("pong");
+        peer.say(NetworkMessage::Ping(1));
+        peer.say(NetworkMessage::Block(second.clone()));
+        until("the block is stored", || node.chain.header(&second.block_hash()).unwrap().have_data);
+        assert_eq!(node.sent("pong"), pongs);
+    }
+}
 
 #[test]
 fn a_ping_is_answered_in_the_middle_of_another_peers_getdata() {
@@ -28,14 +95,9 @@ fn a_ping_is_answered_in_the_middle_of_another_peers_getdata() {
 
 #[test]
 fn a_peer_that_does_not_read_is_paused_and_spends_no_upload_target() {
-    const TARGET: u64 = 32_000_000;
-    let node = Node::with(|c| c.max_upload_bytes = TARGET);
+    let node = Node::with(|c| c.max_upload_bytes = FILLER_BYTES);
     let (mut slow, mut other) = (Client::ready(node.address()), Client::ready(node.address()));
-    let id = node.handle.peers()[0].id;
-    // Far more than the operating system buffers.
-    for _ in 0..TARGET / 2_000_000 {
-        assert!(node.handle.send_raw(id, "filler", vec![0; 2_000_000]));
-    }
+    fill_send_buffer(&node);
     // Without the service, this message ends the connection as soon as it is processed.
     slow.say(NetworkMessage::FilterClear);
     until("the message arrived", || node.handle.peers()[0].bytes_recv_per_msg.contains_key("filterclear"));
@@ -108,7 +170,7 @@ fn orphans_delay_their_senders_messages_but_neither_other_peers_nor_shutdown() {
     let node = Node::start();
     let (mut busy, mut other) = (Client::ready(node.address()), Client::ready(node.address()));
     let before = node.handle.peers().remove(0);
-    node.chain.set_endless_orphans(Some(before.id));
+    node.chain.add_endless_orphans(before.id);
     busy.say(NetworkMessage::Ping(1));
     until("the ping arrived", || node.handle.peers()[0].bytes_recv_per_msg["ping"] > before.bytes_recv_per_msg["ping"]);
     other.sync();

@@ -71,10 +71,12 @@ struct State {
     private: Private,
     calls: Calls,
     fee_filter: Option<u64>,
-    /// This peer always has another orphan to reconsider.
-    endless_orphans: Option<PeerId>,
+    /// These peers always have another orphan to reconsider.
+    endless_orphans: HashSet<PeerId>,
     /// The block that any compact block is rebuilt to without a request.
     rebuilt: Option<Vec<u8>>,
+    /// The block that any compact block is rebuilt to after a `blocktxn`.
+    completed: Option<Vec<u8>>,
     disk_broken: bool,
     bloom: bool,
 }
@@ -86,6 +88,9 @@ pub struct Calls {
     pub book_connected: usize,
     pub clock_samples: usize,
     pub not_found: usize,
+    pub unrequested_blocks: usize,
+    pub orphan_checks: usize,
+    pub block_transaction_requests: usize,
     pub penalty: Duration,
     pub source_name: Option<String>,
 }
@@ -205,12 +210,25 @@ impl Twin {
         self.lock().fee_filter = Some(rate);
     }
 
-    pub fn set_endless_orphans(&self, peer: Option<PeerId>) {
-        self.lock().endless_orphans = peer;
+    pub fn add_endless_orphans(&self, peer: PeerId) {
+        self.lock().endless_orphans.insert(peer);
+    }
+
+    pub fn end_endless_orphans(&self) {
+        self.lock().endless_orphans.clear();
     }
 
     pub fn set_rebuilt(&self, block: &Block) {
         self.lock().rebuilt = Some(serialize(block));
+    }
+
+    pub fn set_completed(&self, block: &Block) {
+        self.lock().completed = Some(serialize(block));
+    }
+
+    /// Whether transactions may be requested from the peer.
+    pub fn downloads_from(&self, peer: PeerId) -> bool {
+        self.lock().wanted.contains_key(&peer)
     }
 
     /// Makes `read_block` fail.
@@ -514,7 +532,8 @@ impl Chain for Twin {
         Ok(HeaderRef { hash, height: entry.height, chain_work: entry.work })
     }
 
-    fn accept_block(&self, raw: &[u8], _requested: bool, _min_pow_checked: bool) -> BlockOutcome {
+    fn accept_block(&self, raw: &[u8], requested: bool, _min_pow_checked: bool) -> BlockOutcome {
+        self.lock().calls.unrequested_blocks += usize::from(!requested);
         let refuse = |hash, reason: &str| BlockOutcome {
             hash,
             new: false,

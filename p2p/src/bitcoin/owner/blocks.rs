@@ -89,7 +89,7 @@ impl Owner {
         let proven = self.chain.has_valid_proof_of_work(&[header]);
         let enough_work =
             proven && parent.as_ref().is_some_and(|info| info.chain_work + header.work() >= self.chain.anti_dos_work());
-        let requested = self.downloads.is_requested(&hash);
+        let requested = self.downloads.is_requested(&hash) || peer.owed.blocks.contains(&hash);
         let outcome = self.process_block(peer, hash, payload, requested, enough_work, false);
         if let Some(text) = outcome.malformed {
             return Err(super::Halt::Malformed(text));

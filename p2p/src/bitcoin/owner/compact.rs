@@ -45,7 +45,7 @@ fn send_compact_payload(high_bandwidth: bool) -> Vec<u8> {
 impl Owner {
     /// Core's `MaybeSetPeerAsAnnouncingHeaderAndIDs`: who brought the newest block shall announce the next one at once.
     pub(super) fn prefer_announcer(&mut self, peer: &mut Peer) {
-        if self.config.blocks_only || !peer.provides_compact {
+        if self.config.blocks_only || !peer.provides_compact || peer.closed {
             return;
         }
         if let Some(at) = self.announcers.iter().position(|id| *id == peer.id) {
@@ -128,14 +128,6 @@ impl Owner {
         }
     }
 
-    /// The peer is gone: so is what was half built from its messages.
-    pub(super) fn forget_compact(&mut self, peer: &Peer) {
-        for hash in self.downloads.partials(peer.id) {
-            self.chain.forget_compact(peer.id, &hash);
-        }
-        self.announcers.retain(|id| *id != peer.id);
-    }
-
     /// Asks for the whole block.
     fn ask_whole(&mut self, peer: &mut Peer, hash: BlockHash) {
         let item = if peer.can_serve_witnesses() { Inventory::WitnessBlock(hash) } else { Inventory::Block(hash) };
@@ -210,7 +202,7 @@ impl Owner {
     fn rebuild(&mut self, peer: &mut Peer, header: &Header, info: &HeaderInfo, payload: &[u8]) -> Step {
         let hash = header.block_hash();
         let holders = self.downloads.holders(&hash);
-        let (asked, mine) = (holders.len(), holders.contains(&peer.id));
+        let (asked, mine) = (holders.len(), holders.contains(&peer.id) || peer.owed.blocks.contains(&hash));
         if !mine && !peer.high_bandwidth_to {
             tracing::debug!(
                 target: "cmpctblock",
@@ -234,10 +226,10 @@ impl Owner {
             }
             return self.judge_headers(peer, vec![*header], false, false);
         }
-        if mine || (asked < MAX_ASKED && self.downloads.count(peer.id) < MAX_IN_FLIGHT) {
+        if !peer.closed && (mine || (asked < MAX_ASKED && self.downloads.count(peer.id) < MAX_IN_FLIGHT)) {
             return self.begin_compact(peer, BlockRef { hash, height: info.height }, payload);
         }
-        // Others are asked for it already; perhaps nothing is missing.
+        // This peer cannot be asked for the rest, but perhaps nothing is missing.
         if let Some(raw) = self.chain.try_compact(payload) {
             self.take_compact(peer, hash, &raw);
         }
@@ -299,6 +291,11 @@ impl Owner {
             return Ok(());
         }
         let hash: BlockHash = Reader(payload).value()?;
+        if peer.owed.partial.remove(&hash) {
+            let outcome = self.complete(peer, hash, payload);
+            self.chain.forget_compact(peer.id, &hash);
+            return outcome;
+        }
         if !self.downloads.is_partial(peer.id, &hash) {
             tracing::debug!(
                 target: "net",

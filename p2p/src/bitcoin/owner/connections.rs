@@ -152,20 +152,33 @@ impl Owner {
 
     /// Forgets a peer whose connection is over.
     pub(super) fn forget(&mut self, mut peer: Peer) {
+        self.release(&mut peer);
+        self.clear_state(&peer);
+    }
+
+    /// Frees the peer's roles and downloads for other peers.
+    pub(super) fn release(&mut self, peer: &mut Peer) {
         peer.look_at_counters(self.chain.now());
         self.received_total += peer.received_seen;
         self.sent_total += peer.sent_seen;
         if peer.sync_started {
             self.syncing = self.syncing.saturating_sub(1);
         }
-        self.forget_compact(&peer);
+        self.announcers.retain(|id| *id != peer.id);
+        peer.owed = self.downloads.forget_peer(peer.id);
+    }
+
+    /// Tells the chain that no more of the peer's messages will be processed.
+    pub(super) fn clear_state(&self, peer: &Peer) {
+        for hash in &peer.owed.partial {
+            self.chain.forget_compact(peer.id, hash);
+        }
         if peer.ready && !peer.is_inbound() && !peer.is_block_only() && !peer.is_private() {
             self.chain.book_connected(&peer.target);
         }
         if peer.is_private() {
             self.chain.private_ended(peer.id);
         }
-        self.downloads.forget_peer(peer.id);
         self.chain.peer_left(peer.id);
         self.chain.bloom_clear(peer.id);
         tracing::debug!(target: "net", "Cleared nodestate for peer={}", peer.id);

@@ -243,7 +243,7 @@ impl Owner {
 
     /// Core's `HeadersDirectFetchBlocks`: close to the tip, new blocks are asked at once.
     fn fetch_directly(&mut self, peer: &mut Peer, last: &HeaderRef) {
-        if !self.can_direct_fetch() || last.chain_work < self.tip_work() {
+        if peer.closed || !self.can_direct_fetch() || last.chain_work < self.tip_work() {
             return;
         }
         if self.chain.header(&last.hash).is_none_or(|info| info.failed) || !peer.can_serve_witnesses() {

@@ -27,7 +27,7 @@ pub(super) fn random_wait(mean: Duration) -> Duration {
 
 impl Owner {
     pub(super) fn service(&mut self, peer: &mut Peer) -> Step {
-        if peer.misbehaved || peer.closed.is_some() {
+        if peer.misbehaved {
             return Ok(());
         }
         let now = self.chain.now();

@@ -1,11 +1,12 @@
 //! Scheduling: peers take turns, and a turn is one unit of work (Core's `ThreadMessageHandler` and `ProcessMessages`).
 //!
-//! A peer's messages, requests and orphans are processed only here. Other code marks the peer as due.
+//! A connected peer's messages, requests and orphans are processed only here. Other code marks the peer as due.
 
 use rand::seq::SliceRandom;
 
 use super::{Halt, Owner};
 use crate::bitcoin::connection::PeerId;
+use crate::bitcoin::message;
 use crate::bitcoin::peer::Peer;
 
 /// With at most this many peers, all are serviced before the thread sleeps. With more, the tick is soon enough.
@@ -39,14 +40,6 @@ impl Owner {
             }
             self.with_peer(id, |owner, peer| {
                 let turn = owner.turn(peer)?;
-                // Messages that arrived before the socket closed still count, but requests are not served.
-                let spent = turn != Turn::More || !peer.getdata.is_empty();
-                if spent
-                    && !peer.misbehaved
-                    && let Some(reason) = peer.closed.take()
-                {
-                    return Err(owner.closed(peer, &reason));
-                }
                 if turn == Turn::Idle {
                     return Ok(());
                 }
@@ -68,21 +61,36 @@ impl Owner {
         }
     }
 
-    /// Serves part of an open `getdata`, or else reconsiders one orphan, or else processes one message.
+    /// Serves part of an open `getdata` and reconsiders one orphan, or else processes one message.
+    ///
+    /// Other peers wait for the peer's orphans and for the blocks requested from it, so neither waits for its requests.
     fn turn(&mut self, peer: &mut Peer) -> Result<Turn, Halt> {
         let requested = peer.getdata.len();
         if requested > 0 {
             self.serve_getdata(peer)?;
-            return Ok(if peer.getdata.len() == requested { Turn::Idle } else { Turn::More });
         }
-        if self.reconsider(peer) {
-            return Ok(Turn::More);
+        let mut turn = if self.reconsider(peer) || peer.getdata.len() < requested { Turn::More } else { Turn::Idle };
+        if turn == Turn::Idle
+            && requested == 0
+            && let Some(incoming) = peer.next_message()
+        {
+            self.process(peer, &incoming)?;
+            turn = if peer.backlog.is_empty() && peer.getdata.is_empty() { Turn::Finished } else { Turn::More };
         }
-        let Some(incoming) = peer.next_message() else { return Ok(Turn::Idle) };
-        match &incoming.message {
-            Ok(frame) => self.process(peer, frame)?,
-            Err((error, _)) => tracing::debug!(target: "net", "{error}, peer={}", peer.id),
+        if let Some(incoming) = self.held_up_block(peer).and_then(|at| peer.take_message(at)) {
+            self.process(peer, &incoming)?;
+            turn = Turn::More;
         }
-        Ok(if peer.backlog.is_empty() && peer.getdata.is_empty() { Turn::Finished } else { Turn::More })
+        Ok(turn)
+    }
+
+    /// The position in the backlog of a requested block that waits for the answers to its sender.
+    fn held_up_block(&self, peer: &Peer) -> Option<usize> {
+        if peer.misbehaved || self.downloads.count(peer.id) == 0 || !peer.awaits_answers() {
+            return None;
+        }
+        let (at, payload) = peer.first_queued("block")?;
+        let hash = message::block_header(payload)?.block_hash();
+        self.downloads.holders(&hash).contains(&peer.id).then_some(at)
     }
 }

@@ -19,7 +19,9 @@ impl TxRelay for Twin {
     }
 
     fn peer_left(&self, peer: PeerId) {
-        self.lock().wanted.remove(&peer);
+        let mut state = self.lock();
+        state.wanted.remove(&peer);
+        state.orphans.retain(|(from, _)| *from != peer);
     }
 
     fn announced(&self, peer: PeerId, tx: TxRef) -> bool {
@@ -67,7 +69,8 @@ impl TxRelay for Twin {
 
     fn reconsider_orphan(&self, peer: PeerId) -> Option<Relayed> {
         let mut state = self.lock();
-        if state.endless_orphans == Some(peer) {
+        state.calls.orphan_checks += 1;
+        if state.endless_orphans.contains(&peer) {
             return Some(Relayed::default());
         }
         let ready = |(from, tx): &(PeerId, Transaction)| {
@@ -81,7 +84,8 @@ impl TxRelay for Twin {
     }
 }
 
-/// Only the block of `set_rebuilt` is rebuilt. After `enable_compact`, a compact block is a header without transactions.
+/// Only the blocks of `set_rebuilt` and `set_completed` are rebuilt.
+/// After `enable_compact`, a compact block is a header without transactions.
 impl CompactBlocks for Twin {
     fn compact_block(&self, hash: &BlockHash) -> Option<Vec<u8>> {
         let state = self.lock();
@@ -94,11 +98,11 @@ impl CompactBlocks for Twin {
     }
 
     fn begin_compact(&self, _: PeerId, _: &[u8]) -> CompactStart {
-        CompactStart::Failed
+        if self.lock().completed.is_some() { CompactStart::Missing(vec![0]) } else { CompactStart::Failed }
     }
 
     fn fill_compact(&self, _: PeerId, _: &[u8]) -> Result<CompactEnd, Malformed> {
-        Ok(CompactEnd::Failed)
+        Ok(self.lock().completed.clone().map_or(CompactEnd::Failed, CompactEnd::Block))
     }
 
     fn try_compact(&self, _: &[u8]) -> Option<Vec<u8>> {
@@ -112,6 +116,7 @@ impl CompactBlocks for Twin {
     }
 
     fn compact_requested(&self, _: &[u8]) -> Result<BlockHash, Malformed> {
+        self.lock().calls.block_transaction_requests += 1;
         Err(Malformed("no compact blocks here".into()))
     }
 
