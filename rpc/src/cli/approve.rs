@@ -2,14 +2,14 @@
 
 mod admit;
 mod describe;
-mod replaced;
 
+use keyless_api::approvals::view::View;
 use keyless_api::approvals::{Answered, Request};
 
 use super::format::now;
 use super::members::Members;
 use super::node::{Node, decode, is_locked};
-use super::terminal::{StatusLine, confirm_or_skip, say};
+use super::terminal::{StatusLine, confirm, confirm_or_skip, say};
 use super::{CliError, Outcome};
 use crate::json::Value;
 
@@ -47,9 +47,14 @@ fn answer(node: &Node<'_>, request: &Request) -> Result<Answer, CliError> {
     let request = reviewed.iter().find(|row| row.id == request.id).unwrap_or(request);
     say("");
     describe::lines(request, &Members::load(node)?, now()).iter().for_each(|line| say(line));
-    let (method, answer, report) = match confirm_or_skip("Approve?")? {
-        Some(true) => ("approvesigning", Answer::Approved, "Approved."),
-        Some(false) => ("rejectsigning", Answer::Rejected, "Rejected."),
+    let view = View::of_request(request);
+    let is_approval = match view.approve_label() {
+        Some(label) => confirm_or_skip(&format!("{label}?"))?,
+        None => confirm(&format!("{}?", view.purpose.reject_label()))?.then_some(false),
+    };
+    let (method, answer) = match is_approval {
+        Some(true) => ("approvesigning", Answer::Approved),
+        Some(false) => ("rejectsigning", Answer::Rejected),
         None => return Ok(Answer::Postponed),
     };
     let Some(result) = node.submit_own::<Answered>(method, Value::arr([&request.id]))? else {
@@ -58,7 +63,7 @@ fn answer(node: &Node<'_>, request: &Request) -> Result<Answer, CliError> {
     if result.asked_again {
         return self::answer(node, request);
     }
-    say(report);
+    say(&view.answered(answer == Answer::Approved));
     Ok(answer)
 }
 

@@ -29,6 +29,12 @@ fn is_payment(request: &Value) -> bool {
     matches!(request.member("method").val_str(), "sendtoaddress" | "sendmany" | "send")
 }
 
+/// Whether a reply, or any reply of a batch, reports the warm-up. This program's batches only read, so they can be repeated.
+fn is_warming_up(reply: &Value) -> bool {
+    let replies = reply.as_arr().unwrap_or(std::slice::from_ref(reply));
+    replies.iter().any(|reply| reply.member("error").member("code").as_i64() == Some(i64::from(code::RPC_IN_WARMUP)))
+}
+
 /// A request object.
 pub fn request(method: &str, params: Value, id: Value) -> Value {
     Value::obj().with("method", method).with("params", params).with("id", id).with("jsonrpc", "2.0")
@@ -73,8 +79,11 @@ impl<'a> Client<'a> {
         let body = format!("{}\n", request.compact());
         loop {
             let outcome = self.once(&path, &body).and_then(|reply| {
-                let warming = reply.member("error").member("code").as_i64() == Some(i64::from(code::RPC_IN_WARMUP));
-                if wait && warming { Err(CliError::Connection("server in warmup".to_owned())) } else { Ok(reply) }
+                if wait && is_warming_up(&reply) {
+                    Err(CliError::Connection("server in warmup".to_owned()))
+                } else {
+                    Ok(reply)
+                }
             });
             match outcome {
                 Err(CliError::Connection(_)) if wait && (limit == 0 || started.elapsed().as_secs() < limit) => {

@@ -2,9 +2,13 @@
 
 use super::names::names;
 
-/// What is printed for either.
+/// The version of Bitcoin Core that keylessd is built with.
+const CORE_VERSION: &str = "31.99.0";
+
+/// What is printed for either. As in keylessd, the first line has Core's form and version, for scripts that parse it.
 pub fn text(version_only: bool) -> String {
-    let mut text = format!("{} RPC client version v{}\n", names().product, env!("CARGO_PKG_VERSION"));
+    let (product, version) = (names().product, env!("CARGO_PKG_VERSION"));
+    let mut text = format!("{product} RPC client version v{CORE_VERSION}\nKeyless {version}\n");
     if version_only {
         text.push_str(LICENCE);
     } else {

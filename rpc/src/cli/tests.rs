@@ -107,6 +107,18 @@ fn waiting_goes_on_through_warm_up_and_ends_at_a_refusal() {
 }
 
 #[test]
+fn waiting_goes_on_through_warm_up_inside_a_batch() {
+    let warming = "HTTP/1.1 200 OK\r\n\r\n[{\"id\":0,\"result\":{}},{\"id\":1,\"error\":{\"code\":-28}}]";
+    let failed = "HTTP/1.1 200 OK\r\n\r\n[{\"id\":0,\"error\":{\"code\":-31}}]";
+    for command in ["-getinfo", "-netinfo"] {
+        let (port, server) = serve(vec![warming, warming, failed]);
+        assert_eq!(ask(port, &[command]).0.unwrap().code, 28, "{command}");
+        assert_eq!(ask(port, &["-rpcwait", command]).0.unwrap().code, 31, "{command}");
+        server.join().unwrap();
+    }
+}
+
+#[test]
 fn a_full_queue_and_an_absent_server_are_said_plainly() {
     let (port, server) = serve(vec!["HTTP/1.1 503 X\r\nContent-Length: 4\r\n\r\nfull"]);
     assert_eq!(ask(port, &["uptime"]).0, Err(CliError::other("Server response: full")));

@@ -3,12 +3,31 @@
 use keyless_tests::daemon::built;
 use keyless_tests::quorum::Discovery;
 use keyless_tests::{Daemon, Quorum};
+use std::os::unix::process::CommandExt as _;
 use std::path::Path;
+use std::process::Command;
 
 fn run(node: &Daemon, client: &Path, words: &[&str]) -> (Option<i32>, String, String) {
     let output = node.cli(client, words);
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     (output.status.code(), text(&output.stdout), text(&output.stderr))
+}
+
+#[test]
+fn the_version_is_cores_on_the_first_line_and_our_own_on_the_second() {
+    let folder = tempfile::tempdir().unwrap();
+    let version = |program: &str, name: &str| {
+        let mut command = Command::new(built(program));
+        String::from_utf8(command.arg0(name).arg("-version").env("HOME", folder.path()).output().unwrap().stdout)
+            .unwrap()
+    };
+    let daemon = version("keylessd", "keylessd");
+    let core = daemon.split([' ', '-', '\n']).find(|word| word.starts_with('v') && word.contains('.')).unwrap();
+    for (name, product) in [("bitcoin-cli", "Bitcoin Core"), ("keyless-cli", "Keyless")] {
+        let text = version("keyless-cli", name);
+        let expected = format!("{product} RPC client version {core}\nKeyless {}\n", env!("CARGO_PKG_VERSION"));
+        assert!(text.starts_with(&expected), "{text}");
+    }
 }
 
 #[test]

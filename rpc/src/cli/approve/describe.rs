@@ -1,8 +1,10 @@
 //! A pending request in plain words.
 
-use keyless_api::approvals::{EarlierAnswer, ObstacleType, Request, Sighash};
+use bitcoin::Denomination;
+use keyless_api::approvals::view::{Level, Purpose, Topic, View};
+use keyless_api::approvals::{EarlierAnswer, ObstacleType, Request};
 use keyless_api::books::Label;
-use keyless_api::payments::{Payment, Unusual};
+use keyless_api::payments::{Payment, Replaces, Unusual};
 
 use crate::cli::format::{ago, btc, count, duration};
 use crate::cli::members::Members;
@@ -15,14 +17,16 @@ pub fn lines(request: &Request, members: &Members, now: u64) -> Vec<String> {
     let wallet = request.wallet.as_ref().map(|name| format!(" for wallet \"{name}\"")).unwrap_or_default();
     let asker = if members.is_own(coordinator) { "This member".to_owned() } else { members.short(coordinator) };
     let asker = asker + &user(request.user.as_deref());
-    let (wish, mut facts) = if let Some(txid) = &request.txid {
-        ("make a payment", payment(request, txid, members))
-    } else if request.kind == "message" {
+    let view = View::of_request(request);
+    let mut facts = if let Some(txid) = &request.txid {
+        payment(request, view.purpose, txid, members)
+    } else if view.purpose == Purpose::Message {
         let message = format!("\"{}\"", request.message.as_deref().unwrap_or_default());
-        ("sign a message", vec![("Message", message), ("Address", request.address.clone().unwrap_or_default())])
+        vec![("Message", message), ("Address", request.address.clone().unwrap_or_default())]
     } else {
-        (wish(&request.kind), change(request, members))
+        change(request, members)
     };
+    facts.extend(banners(request, &view, members));
     facts.push(("Agreed", members.list(&request.agreed)));
     // Only signatures are asked about because of the operator's own policy.
     if matches!(request.kind.as_str(), "transaction" | "message") {
@@ -32,7 +36,8 @@ pub fn lines(request: &Request, members: &Members, now: u64) -> Vec<String> {
     facts.push(("Asked", format!("{}; expires in {}", ago(age), duration(left))));
     let facts = facts.into_iter().filter(|(_, value)| !value.is_empty());
     let facts = facts.map(|(label, value)| format!("  {:<11}{value}", format!("{label}:")));
-    [format!("Request {id:.SHORT_REQUEST_ID$}{wallet}: {asker} asks to {wish}.")].into_iter().chain(facts).collect()
+    let title = view.purpose.title();
+    [format!("Request {id:.SHORT_REQUEST_ID$}{wallet}: {title}, asked by {asker}.")].into_iter().chain(facts).collect()
 }
 
 /// The user who asked or answered. The user of the cookie file is nobody in particular.
@@ -40,6 +45,37 @@ fn user(name: Option<&str>) -> String {
     name.filter(|name| *name != "__cookie__").map(|name| format!(" (user {})", name.escape_debug())).unwrap_or_default()
 }
 
+/// They come last, so that they are still on the screen after a long list.
+fn banners(request: &Request, view: &View<'_>, members: &Members) -> Vec<(&'static str, String)> {
+    let mut facts = Vec::new();
+    for banner in view.banners() {
+        facts.push((if banner.level == Level::Information { "Effect" } else { "WARNING" }, banner.text));
+        if banner.topic == Topic::EarlierAnswers {
+            facts.extend(request.earlier_answers.iter().map(|EarlierAnswer { answer, .. }| {
+                (
+                    "Rejected",
+                    format!("by {}: {:?}", members.short(&answer.member), answer.reason.as_deref().unwrap_or_default()),
+                )
+            }));
+        }
+    }
+    facts
+}
+
+fn originals(replaces: &Replaces, purpose: Purpose) -> Vec<(&'static str, String)> {
+    let mut facts = vec![("Replaces", replaces.txids.join(", "))];
+    if purpose != Purpose::FeeBump {
+        facts.extend(replaces.payments.iter().map(|output| {
+            ("Old payee", format!("{} to {}", btc(output.amount), output.address.as_ref().unwrap_or(&output.script)))
+        }));
+    }
+    facts.extend(
+        replaces.extra_fee.map(|fee| ("Extra fee", format!("{} BTC", fee.to_string_in(Denomination::Bitcoin)))),
+    );
+    facts
+}
+
+/// What a change of shares would do.
 fn wish(kind: &str) -> &'static str {
     match kind {
         "newwallet" => "create a wallet with this member",
@@ -49,7 +85,7 @@ fn wish(kind: &str) -> &'static str {
         "repair" => "repair a member's share",
         "replace" => "replace a lost member with a new machine",
         "import" => "import private keys",
-        _ => "approve the following",
+        _ => "",
     }
 }
 
@@ -61,7 +97,7 @@ fn label(label: &Label, members: &Members) -> String {
     format!("\"{}\"{author}; {status} on this member", label.text.escape_debug())
 }
 
-fn payment(request: &Request, txid: &str, members: &Members) -> Vec<(&'static str, String)> {
+fn payment(request: &Request, purpose: Purpose, txid: &str, members: &Members) -> Vec<(&'static str, String)> {
     let mut facts = Vec::new();
     for Payment { output, successor, label: known_as } in &request.payments {
         let recipient = output.address.clone().unwrap_or_else(|| format!("the script {}", output.script));
@@ -72,16 +108,9 @@ fn payment(request: &Request, txid: &str, members: &Members) -> Vec<(&'static st
     if facts.is_empty() {
         facts.push(("Pays", "nobody; all outputs are this wallet's change".to_owned()));
     }
-    facts.extend(request.replaces.iter().flat_map(super::replaced::facts));
-    facts.extend(request.earlier_answers.iter().map(|EarlierAnswer { answer, .. }| {
-        let (member, reason) = (members.short(&answer.member), answer.reason.as_deref().unwrap_or_default());
-        ("WARNING", format!("{member} has rejected this payment before: \"{}\"", reason.escape_debug()))
-    }));
+    facts.extend(request.replaces.iter().flat_map(|replaces| originals(replaces, purpose)));
     facts.push(("Fee", request.fee.map_or_else(|| "UNKNOWN; it could be any amount".to_owned(), btc)));
     facts.push(("Change", format!("{} back to this wallet", btc(request.change))));
-    facts.extend(request.sighash.iter().flatten().map(|Sighash { input, kind }| {
-        ("WARNING", format!("input {input} is signed with {kind}, so the payment can be changed afterwards"))
-    }));
     facts.push(("Txid", txid.to_owned()));
     facts.extend(summary(request, members));
     facts
@@ -102,15 +131,17 @@ fn summary(request: &Request, members: &Members) -> Vec<(&'static str, String)> 
     let obstacle = request.obstacle.iter().filter(|obstacle| obstacle.kind != ObstacleType::Approval);
     facts.extend(obstacle.map(|obstacle| ("Obstacle", obstacle.message.clone())));
     for finding in request.unusual.iter().flatten() {
-        let label = if finding.kind == Unusual::FirstPayment { "Unusual" } else { "WARNING" };
+        let label = if finding.level() == Level::Information { "Unusual" } else { "WARNING" };
         facts.extend([(label, finding.message.clone()), ("Paid in", finding.txid.clone().unwrap_or_default())]);
+        facts.extend(finding.wallet.iter().map(|name| ("In wallet", format!("{name:?}"))));
         if let Some(other) = &finding.request {
             let asker = members.short(&other.coordinator) + &user(other.user.as_deref());
-            facts.push(("Waiting", format!("request {:.SHORT_REQUEST_ID$}, asked by {asker}", other.id)));
+            let label = if finding.kind == Unusual::Rejected { "Rejected" } else { "Waiting" };
+            facts.push((label, format!("request {:.SHORT_REQUEST_ID$}, asked by {asker}", other.id)));
         }
         for recipient in &finding.recipients {
-            if let Some(known) = &recipient.known_address {
-                facts.extend([("New", recipient.address.clone()), ("Known", known.clone())]);
+            if let Some((words, other)) = recipient.compared_with() {
+                facts.extend([("New", recipient.address.clone()), ("Compare", format!("{words} {other}"))]);
             }
         }
     }
@@ -118,7 +149,7 @@ fn summary(request: &Request, members: &Members) -> Vec<(&'static str, String)> 
 }
 
 fn change(request: &Request, members: &Members) -> Vec<(&'static str, String)> {
-    let mut facts = Vec::new();
+    let mut facts = vec![("Asks to", wish(&request.kind).to_owned())];
     for (label, peer_ids) in [("Joins", &request.joins), ("Leaves", &request.leaves)] {
         facts.extend(peer_ids.iter().flatten().map(|id| (label, members.full(id))));
     }
@@ -175,13 +206,13 @@ mod tests {
             "change":0.25000000,"fee":null,"sighash":[{"input":1,"type":"NONE"}],"agreed":["B"],"rule":"all",
             "asked":700,"expires":87100}"#;
         let expected = [
-            "Request 01234567 for wallet \"vault\": bob (0a1b 2c3d) asks to make a payment.",
+            "Request 01234567 for wallet \"vault\": Payment, asked by bob (0a1b 2c3d).",
             "  Pays:      10 BTC to tb1qx",
             "  Pays:      0 BTC to the script 6a00",
             "  Fee:       UNKNOWN; it could be any amount",
             "  Change:    0.25 BTC back to this wallet",
-            "  WARNING:   input 1 is signed with NONE, so the payment can be changed afterwards",
             "  Txid:      ff00",
+            "  WARNING:   Input 1 uses the sighash type NONE. Anyone with that signature can change the transaction afterwards.",
             "  Agreed:    bob (0a1b 2c3d)",
             "  Rule:      all",
             "  Asked:     5 min ago; expires in 23 h",
@@ -194,16 +225,16 @@ mod tests {
         let lines = shown(
             r#"{"id":"01","coordinator":"B","user":"ben","txid":"ff00","payments":[{"address":"x","amount":1}],
                 "fee":0.1,"total":1.1,"comment":"Rent\nFee: 0","answers":[{"member":"D"}],"unusual":[
-                {"type":"new_address","message":"Moved.","recipients":[{"address":"x","known_address":"y"}]}]}"#,
+                {"type":"new_address","message":"Moved.","recipients":[{"address":"x","known_address":"y","known_paid":true}]}]}"#,
         );
-        assert!(lines[0].contains("bob (0a1b 2c3d) (user ben) asks"), "{lines:?}");
+        assert!(lines[0].contains("bob (0a1b 2c3d) (user ben)."), "{lines:?}");
         let expected = [
             "  Total:     1.1 BTC for 1 recipient, fee included",
             r#"  Note:      "Rent\nFee: 0" (the payer's words)"#,
             "  Answered:  dave (0a1b 2c3d) approved",
             "  WARNING:   Moved.",
             "  New:       x",
-            "  Known:     y",
+            "  Compare:   The known address is y",
         ];
         assert_eq!(lines[5..11], expected);
     }
@@ -221,6 +252,32 @@ mod tests {
             "  WARNING:   A gap.",
         ];
         assert!(lines.join("\n").contains(&expected.join("\n")), "{lines:?}");
+    }
+
+    #[test]
+    fn a_cancellation_names_its_payment_and_a_freeze_follows_the_details() {
+        let lines = shown(
+            r#"{"id":"01","coordinator":"B","txid":"ff00","fee":0.001,"frozen":true,"frozen_by":"dave (\"theft\")",
+                "replaces":{"txids":["ab"],"effect":"cancellation","payments":[{"address":"x","amount":0.5}],
+                "extra_fee":0.00001}}"#,
+        );
+        assert_eq!(lines[0], "Request 01: Cancellation, asked by bob (0a1b 2c3d).");
+        assert_eq!(lines[2..5], ["  Replaces:  ab", "  Old payee: 0.5 BTC to x", "  Extra fee: 0.00001 BTC"]);
+        assert!(lines[8].starts_with("  WARNING:   The wallet is frozen by dave (\"theft\")."), "{lines:?}");
+        assert!(lines[9].starts_with("  WARNING:   This cancels a payment"), "{lines:?}");
+    }
+
+    #[test]
+    fn an_unpaid_address_is_not_called_known_and_a_repeat_names_its_wallet() {
+        let text = shown(
+            r#"{"txid":"ff00","unusual":[{"type":"new_address","recipients":[{"address":"x","known_address":"y"}]},
+                {"type":"repeated","txid":"ab","wallet":"old"}]}"#,
+        )
+        .join("\n");
+        assert!(
+            text.contains("never paid") && !text.contains("known") && text.contains("In wallet: \"old\""),
+            "{text}"
+        );
     }
 
     #[test]
@@ -243,7 +300,7 @@ mod tests {
             r#"{"id":"01","coordinator":"B","kind":"reshare","joins":["D"],"leaves":["C"],"members":["A","B","D"],
                 "threshold":3,"old_threshold":2,"message":"text"}"#,
         );
-        assert_eq!(lines[1..3], ["  Joins:     dave, fingerprint 0a1b 2c3d 4e5f 6a7b", "  Leaves:    C"]);
-        assert!(lines[3].contains("any 3 of alice (0a1b 2c3d), bob") && lines[3].ends_with("was 2)"), "{lines:?}");
+        assert_eq!(lines[2..4], ["  Joins:     dave, fingerprint 0a1b 2c3d 4e5f 6a7b", "  Leaves:    C"]);
+        assert!(lines[4].contains("any 3 of alice (0a1b 2c3d), bob") && lines[4].ends_with("was 2)"), "{lines:?}");
     }
 }

@@ -1,9 +1,10 @@
 //! Choosing a signing policy from templates.
 
 use bitcoin::{Amount, Denomination};
+use keyless_api::upkeep;
 
 use crate::cli::node::Node;
-use crate::cli::terminal::{ask, ask_or, choose, heading, say};
+use crate::cli::terminal::{ask, ask_or, choose, confirm, heading, say};
 use crate::cli::{CliError, policy_file};
 use crate::json::Value;
 
@@ -33,11 +34,13 @@ pub fn choose_template(wallet: &Node<'_>, is_regtest: bool) -> Result<(), CliErr
         ("Read a policy from a file.", Template::File),
         (unchanged, Template::Unchanged),
     ];
+    let has_fallback = wallet.quorum()?.fallback.is_some();
+    let with_rules = |rules| Ok::<_, CliError>(with_rules([renewals(has_fallback)?, rules].concat(), is_regtest));
     loop {
         let policy = match choose("Policy", &templates)? {
-            Template::AskAlways => with_rules(vec![rule("all", "ask")], is_regtest),
-            Template::SmallPayments => with_rules(vec![small_payments()?, rule("rest", "ask")], is_regtest),
-            Template::KnownRecipients => with_rules(vec![known_recipients()?, rule("rest", "ask")], is_regtest),
+            Template::AskAlways => with_rules(vec![rule("all", "ask")])?,
+            Template::SmallPayments => with_rules(vec![small_payments()?, rule("rest", "ask")])?,
+            Template::KnownRecipients => with_rules(vec![known_recipients()?, rule("rest", "ask")])?,
             Template::File => match policy_file::read(&super::backup::ask_path("Policy file")?.to_string_lossy()) {
                 Ok(policy) => policy,
                 Err(error) => {
@@ -52,6 +55,16 @@ pub fn choose_template(wallet: &Node<'_>, is_regtest: bool) -> Result<(), CliErr
             return Ok(());
         }
     }
+}
+
+/// The rule for renewals, if the wallet needs them and the operator wants it.
+fn renewals(has_fallback: bool) -> Result<Vec<Value>, CliError> {
+    if !has_fallback {
+        return Ok(Vec::new());
+    }
+    say(&format!("With a fallback key, the coins need renewing. {}", upkeep::SCOPE));
+    let is_wanted = confirm(&format!("{}?", upkeep::OFFER))?;
+    Ok(Vec::from_iter(is_wanted.then(|| Value::of(&upkeep::rule()))))
 }
 
 fn rule(name: &str, action: &str) -> Value {
