@@ -39,7 +39,9 @@ pub(super) fn terms(value: &Value, network: Network) -> Result<Option<FallbackTe
     let threshold = value.member("threshold");
     let threshold = if threshold.is_null() { None } else { Some(args::int_of(threshold)?) };
     let terms = FallbackTerms::new(network, &keys, threshold, args::int_of(value.member("blocks"))?);
-    terms.map(Some).map_err(|error| RpcError::invalid_parameter(error.to_string()))
+    let terms = terms.map_err(|error| RpcError::invalid_parameter(error.to_string()))?;
+    // Only the creating member refuses this: earlier releases made such wallets, and they must still open.
+    terms.origin_problem().map_or(Ok(Some(terms)), |problem| Err(RpcError::invalid_parameter(problem)))
 }
 
 /// The field `fallback` of `getquoruminfo`.
@@ -55,11 +57,11 @@ pub(super) fn describe(wallet: &dyn WalletHandle) -> Option<shown::Fallback> {
 
 async fn exportfallback(ctx: Ctx, _args: Args) -> Result<shown::FallbackExport> {
     let wallet = select::synced(&ctx).await?;
-    let mut export = wallet.export_fallback().await?.ok_or_else(|| {
+    let (mut export, info) = wallet.export_fallback().await?.zip(wallet.fallback()).ok_or_else(|| {
         RpcError::invalid_parameter("This wallet has no fallback key. Only a new wallet can get one (createwallet)")
     })?;
     export.last_index = export.last_index.min(MAX_LAST_INDEX);
-    let instructions = instructions(wallet.name(), ctx.wallets()?.network(), &export);
+    let instructions = instructions(wallet.name(), ctx.wallets()?.network(), &export, &info.descriptor);
     Ok(shown::FallbackExport { descriptors: import_requests(&export).into(), instructions })
 }
 
@@ -75,14 +77,17 @@ fn import_requests(export: &FallbackExport) -> [ImportRequest; 2] {
 }
 
 /// `contrib/guides/holder.sh` runs every command. None contains the wallet's name, which another member may have chosen.
-fn instructions(name: &str, network: Network, export: &FallbackExport) -> String {
+fn instructions(name: &str, network: Network, export: &FallbackExport, descriptor: &str) -> String {
     let (terms, keys) = (&export.terms, export.terms.keys());
     // Core sizes the fee for the key path.
     let tenths = (10 * terms.leaf_input_weight()).div_ceil(input_weight(AddressType::Bech32m));
+    let caution = terms.origin_problem().map(|problem| format!("\nWARNING: {problem}\n"));
     format!(
         include_str!("fallback/instructions.txt"),
         name = escape_controls(name),
         keys = keys.join("\n  "),
+        caution = caution.unwrap_or_default(),
+        descriptor = descriptor,
         threshold = terms.threshold(),
         blocks = terms.blocks(),
         days = f64::from(terms.blocks()) / BLOCKS_PER_DAY,

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use bitcoin::Network;
-use bitcoin::bip32::{Xpriv, Xpub};
+use bitcoin::bip32::{DerivationPath, Xpriv, Xpub};
 use bitcoin::secp256k1::Secp256k1;
 use keyless_tests::quorum::Discovery;
 use keyless_tests::recovery::{OfflineMachine, RecoveredWallet};
@@ -19,7 +19,8 @@ const LAST_INDEX: u64 = 299;
 
 fn outside_key(seed: u8) -> String {
     let master = Xpriv::new_master(Network::Regtest, &[seed; 32]).unwrap();
-    format!("[0000000{seed}/86h/1h/0h]{}", Xpub::from_priv(&Secp256k1::new(), &master))
+    let (secp, path) = (Secp256k1::new(), "m/86h/1h/0h".parse::<DerivationPath>().unwrap());
+    format!("[0000000{seed}/86h/1h/0h]{}", Xpub::from_priv(&secp, &master.derive_priv(&secp, &path).unwrap()))
 }
 
 /// The first addresses of each descriptor in a list of requests.

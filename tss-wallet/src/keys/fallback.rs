@@ -1,7 +1,7 @@
 //! The terms of a fallback: outside keys that can spend a coin once it has lain unmoved for a number of blocks.
 //!
 //! The wallet's ID is a hash of the terms, so every certificate, fingerprint and seal covers them (ADR 40).
-//! Source: BIP68, BIP112, BIP379, BIP380.
+//! Source: BIP68, BIP112, BIP379, BIP380, SLIP-0132.
 
 use std::fmt;
 
@@ -11,7 +11,7 @@ use bitcoin::script::Builder;
 use bitcoin::secp256k1::XOnlyPublicKey;
 use bitcoin::secp256k1::constants::SCHNORR_SIGNATURE_SIZE;
 use bitcoin::taproot::TAPROOT_CONTROL_BASE_SIZE;
-use bitcoin::{Network, NetworkKind, PrivateKey, ScriptBuf, TxIn, Witness};
+use bitcoin::{Network, NetworkKind, PrivateKey, ScriptBuf, TxIn, Witness, base58};
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{WalletId, tagged_hash};
@@ -24,6 +24,13 @@ pub const MIN_MAINNET_BLOCKS: u16 = 4_320;
 const MAX_DEPTH: usize = 8;
 /// A fingerprint in brackets, the longest steps, and an xpub.
 const MAX_KEY_BYTES: usize = 10 + 12 * MAX_DEPTH + 111;
+/// BIP32's version bytes, each with those that SLIP-0132 gives the same key to suggest a script type.
+const VERSIONS: [(u32, [u32; 4]); 2] = [
+    // xpub: ypub, Ypub, zpub, Zpub
+    (0x0488_b21e, [0x049d_7cb2, 0x0295_b43f, 0x04b2_4746, 0x02aa_7ed3]),
+    // tpub: upub, Upub, vpub, Vpub
+    (0x0435_87cf, [0x044a_5262, 0x0242_89ef, 0x045f_1cf6, 0x0257_5483]),
+];
 
 /// Why terms are refused. No message repeats a key, which may be a private one.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -59,18 +66,28 @@ pub enum KeyFault {
     /// Derivation steps follow the xpub.
     #[error("has a path after the xpub. Leave that out: the wallet adds /<0;1>/* itself")]
     Path,
-    /// Not an xpub that Bitcoin Core accepts.
+    /// Not an xpub that Bitcoin Core accepts, nor another form of one.
     #[error("is not a valid extended public key. Write it as [fingerprint/path]xpub")]
     Invalid,
     /// The origin or the xpub has too many steps.
     #[error("is more than {MAX_DEPTH} steps from its master key. Give the key of an account")]
     TooDeep,
     /// An xpub on a test network, or a tpub on mainnet.
-    #[error("is for another network. Mainnet takes an xpub, and the test networks take a tpub")]
+    #[error("is for another network. Mainnet takes an xpub, ypub or zpub, and the test networks a tpub, upub or vpub")]
     Network,
     /// An earlier key has the same public key.
     #[error("repeats an earlier key. Give each key once")]
     Repeated,
+}
+
+/// Reads an extended public key in BIP32's form or one of SLIP-0132's.
+fn decode_xpub(text: &str) -> Option<Xpub> {
+    let mut bytes = base58::decode_check(text).ok()?;
+    let version = bytes.first_chunk_mut::<4>()?;
+    if let Some((plain, _)) = VERSIONS.iter().find(|(_, others)| others.contains(&u32::from_be_bytes(*version))) {
+        *version = plain.to_be_bytes();
+    }
+    Xpub::decode(&bytes).ok()
 }
 
 /// An extended public key with its origin. It is stored as its text.
@@ -99,7 +116,7 @@ impl FallbackKey {
         if key.contains('/') {
             return Err(KeyFault::Path);
         }
-        let xpub = key.parse::<Xpub>().map_err(|_| KeyFault::Invalid)?;
+        let xpub = decode_xpub(key).ok_or(KeyFault::Invalid)?;
         // Core refuses a master key with a parent, so the holder could not import the descriptor.
         if xpub.depth == 0 && (xpub.parent_fingerprint != Fingerprint::default() || u32::from(xpub.child_number) != 0) {
             return Err(KeyFault::Invalid);
@@ -108,6 +125,17 @@ impl FallbackKey {
             return Err(KeyFault::TooDeep);
         }
         Ok(Self { origin: format!("{fingerprint}{}", path.concat()), xpub })
+    }
+
+    /// How the origin's path contradicts what the xpub records of its own derivation.
+    fn origin_conflict(&self) -> Option<String> {
+        let steps: Vec<&str> = self.origin.split('/').skip(1).collect();
+        let (depth, last) = (self.xpub.depth, format!("{:#}", self.xpub.child_number));
+        if steps.len() != usize::from(depth) {
+            return Some(format!("is a path of depth {}, but the key has depth {depth}", steps.len()));
+        }
+        let step = steps.last().filter(|step| **step != last)?;
+        Some(format!("ends with {step}, but the key's last step is {last}"))
     }
 }
 
@@ -143,6 +171,9 @@ pub struct FallbackTerms {
 
 impl FallbackTerms {
     /// Checks an operator's terms. Each key is `[origin]xpub`, and only a single key needs no threshold.
+    /// A ypub, zpub or other form of SLIP-0132 becomes an xpub or tpub.
+    ///
+    /// Existing wallets pass this check too. For a new one, also call [`Self::origin_problem`].
     ///
     /// # Errors
     /// Names the first fault.
@@ -177,6 +208,21 @@ impl FallbackTerms {
         let blocks =
             u16::try_from(blocks).ok().filter(|blocks| *blocks >= least).ok_or(FallbackError::Blocks(least))?;
         Ok(Self { blocks, threshold, keys: parsed })
+    }
+
+    /// Names the first key whose origin cannot be its own, with the cause and the remedy.
+    ///
+    /// A signer derives its private key along the origin's path, so a wrong path gives it another key.
+    #[must_use]
+    pub fn origin_problem(&self) -> Option<String> {
+        self.keys.iter().zip(1..).find_map(|(key, position): (_, usize)| {
+            Some(format!(
+                "The origin [{}] of fallback key {position} {}, so its holder may be unable to sign. Ask the holder \
+                 for the key's true origin, and create a new wallet with it.",
+                key.origin,
+                key.origin_conflict()?
+            ))
+        })
     }
 
     /// The keys in the given order, each as Bitcoin Core writes it.

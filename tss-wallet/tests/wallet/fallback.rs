@@ -1,9 +1,9 @@
 //! Fallback terms, and a wallet whose scripts have their leaf. The `miniscript` crate is the oracle.
 
-use bitcoin::bip32::{Xpriv, Xpub};
+use bitcoin::bip32::{DerivationPath, Xpriv, Xpub};
 use bitcoin::key::TapTweak;
 use bitcoin::secp256k1::Message;
-use bitcoin::{Network, NetworkKind, Psbt};
+use bitcoin::{Network, NetworkKind, Psbt, base58};
 use miniscript::{Descriptor, DescriptorPublicKey};
 use secp256k1::SECP256K1;
 use tss_wallet::WalletId;
@@ -68,6 +68,69 @@ fn a_bad_key_is_named_by_its_position() {
     ] {
         let refused = FallbackTerms::new(Network::Regtest, &[&with_origin(xpub(0)), &text], Some(1), 10);
         assert_eq!(refused, Err(FallbackError::Key(2, fault)), "{text}");
+    }
+}
+
+/// The key with other version bytes.
+fn in_form(version: u32, mut key: [u8; 78]) -> String {
+    key[..4].copy_from_slice(&version.to_be_bytes());
+    base58::encode_check(&key)
+}
+
+#[test]
+fn keys_in_the_forms_of_slip_132_give_the_same_terms() {
+    let (main, test) = (Network::Bitcoin, Network::Regtest);
+    let read = |network, key: &str| FallbackTerms::new(network, &[with_origin(key)], None, 4_320);
+    for (prefix, version, network, other) in [
+        ("ypub", 0x049d_7cb2, main, test),
+        ("Ypub", 0x0295_b43f, main, test),
+        ("zpub", 0x04b2_4746, main, test),
+        ("Zpub", 0x02aa_7ed3, main, test),
+        ("upub", 0x044a_5262, test, main),
+        ("Upub", 0x0242_89ef, test, main),
+        ("vpub", 0x045f_1cf6, test, main),
+        ("Vpub", 0x0257_5483, test, main),
+    ] {
+        let plain = Xpub { network: network.into(), ..xpub(0) };
+        let key = in_form(version, plain.encode());
+        assert!(key.starts_with(prefix), "{key}");
+        assert_eq!(read(network, &key).unwrap().keys(), [with_origin(plain)]);
+        assert_eq!(read(other, &key), Err(FallbackError::Key(1, KeyFault::Network)));
+    }
+    assert_eq!(read(test, &in_form(0x045f_18bc, xprv(0).encode())), Err(FallbackError::Key(1, KeyFault::Private)));
+    // Litecoin's Ltub.
+    assert_eq!(read(main, &in_form(0x019d_a462, xpub(0).encode())), Err(FallbackError::Key(1, KeyFault::Invalid)));
+
+    let vpub = with_origin(in_form(0x045f_1cf6, xpub(0).encode()));
+    let twice = FallbackTerms::new(test, &[&with_origin(xpub(0)), &vpub], Some(1), 10);
+    assert_eq!(twice, Err(FallbackError::Key(2, KeyFault::Repeated)));
+    let mut bytes = Fallback::new(WalletId([1; 32]), terms(None, 1, 10).unwrap()).to_bytes();
+    bytes.truncate(bytes.len() - vpub.len());
+    bytes.extend(vpub.bytes());
+    assert_eq!(Fallback::from_bytes(&bytes, test), Err(FallbackError::Encoding));
+}
+
+#[test]
+fn an_origin_that_contradicts_its_key_is_reported_and_its_terms_still_open() {
+    let path: DerivationPath = "m/86h/1h/0h".parse().unwrap();
+    let account = Xpub::from_priv(SECP256K1, &xprv(1).derive_priv(SECP256K1, &path).unwrap());
+    for (path, key, cause) in [
+        ("/86'/1'/0'", account, None),
+        ("", xpub(1), None),
+        ("", account, Some("depth 0, but the key has depth 3")),
+        ("/86h/1h/0h/0", account, Some("depth 4, but the key has depth 3")),
+        ("/86h/1h/0h", xpub(1), Some("depth 3, but the key has depth 0")),
+        ("/86h/1h/1h", account, Some("ends with 1h, but the key's last step is 0h")),
+        ("/86/1/0", account, Some("ends with 0, but the key's last step is 0h")),
+    ] {
+        let keys = [format!("[00000000]{}", xpub(0)), format!("[d34db33f{path}]{key}")];
+        let terms = FallbackTerms::new(Network::Regtest, &keys, Some(1), 10).unwrap();
+        match (terms.origin_problem(), cause) {
+            (Some(problem), Some(cause)) => assert!(problem.contains("key 2") && problem.contains(cause), "{problem}"),
+            (problem, cause) => assert_eq!(problem.as_deref(), cause),
+        }
+        let fallback = Fallback::new(WalletId([1; 32]), terms);
+        assert_eq!(Fallback::from_bytes(&fallback.to_bytes(), Network::Regtest), Ok(fallback));
     }
 }
 
