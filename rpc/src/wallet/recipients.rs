@@ -9,6 +9,7 @@ mod csv;
 #[cfg(any(fuzzing, clippy))]
 pub mod fuzz;
 mod headings;
+mod settled;
 mod totals;
 mod uri;
 
@@ -168,7 +169,7 @@ fn currency_warnings(lines: &[Line], unit: Option<Unit>) -> Result<Vec<String>, 
 }
 
 fn read(text: &str, network: Network, options: Options) -> Result<List, Problem> {
-    let Table { entries, totals, skipped } = columns::table(text)?;
+    let Table { entries, headings, rows, totals, skipped } = columns::table(text)?;
     if let Some(entry) = entries.get(MAX_RECIPIENTS) {
         return Err(invalid(entry.line, format!("a payment has at most {MAX_RECIPIENTS} recipients. Split the list")));
     }
@@ -220,7 +221,9 @@ fn read(text: &str, network: Network, options: Options) -> Result<List, Problem>
         }
         recipients.push(Recipient { address, amount, texts });
     }
-    warnings.extend(totals::check(&totals, &Vec::from_iter(recipients.iter().map(|recipient| recipient.amount)))?);
+    let amounts: Vec<Amount> = recipients.iter().map(|recipient| recipient.amount).collect();
+    warnings.extend(totals::check(&totals, &amounts)?);
+    warnings.extend(settled::warnings(&headings, &rows, &amounts));
     Ok(List { recipients, skipped, assumes_btc, warnings })
 }
 

@@ -30,6 +30,10 @@ pub(super) struct Entry {
 
 pub(super) struct Table {
     pub entries: Vec<Entry>,
+    /// The header's cells, if there is one. Those above the addresses and the amounts are blank.
+    pub headings: Vec<String>,
+    /// The row of each entry.
+    pub rows: Vec<Row>,
     pub totals: Vec<Total>,
     /// A description of each line and column that was not used.
     pub skipped: Vec<String>,
@@ -100,7 +104,7 @@ pub(super) fn table(text: &str) -> Result<Table, Problem> {
     let header = rows[..first].iter().rposition(is_header);
     let mut skipped = Vec::new();
     let columns = header.map(|at| Columns::of(&rows[at], &rows[first..], &mut skipped)).transpose()?;
-    let (mut entries, mut totals) = (Vec::new(), Vec::new());
+    let (mut entries, mut entry_rows, mut totals) = (Vec::new(), Vec::new(), Vec::new());
     for (at, row) in rows.iter().enumerate() {
         if header.is_some_and(|header| rows[header].cells == row.cells) {
             continue;
@@ -117,10 +121,12 @@ pub(super) fn table(text: &str) -> Result<Table, Problem> {
         } else if is_title || total.is_some() || is_remark(row) {
             skipped.push(format!("Line {} is not a payment: {}", row.line, Vec::from_iter(row.filled()).join(" ")));
             totals.extend(total);
-        } else if let Some(columns) = &columns {
-            entries.push(columns.entry(row, delimiter)?);
         } else {
-            entries.push(headerless(row, delimiter, at < first)?);
+            entries.push(match &columns {
+                Some(columns) => columns.entry(row, delimiter)?,
+                None => headerless(row, delimiter, at < first)?,
+            });
+            entry_rows.push(row.clone());
         }
     }
     if entries.is_empty() {
@@ -132,7 +138,13 @@ pub(super) fn table(text: &str) -> Result<Table, Problem> {
         };
         return Err(invalid(1, reason));
     }
-    Ok(Table { entries, totals, skipped })
+    let mut headings = header.map(|at| rows[at].cells.clone()).unwrap_or_default();
+    for at in columns.iter().flat_map(|columns| [columns.address, columns.amount]) {
+        if let Some(heading) = headings.get_mut(at) {
+            heading.clear();
+        }
+    }
+    Ok(Table { entries, headings, rows: entry_rows, totals, skipped })
 }
 
 /// A comment, or a spreadsheet's note of its delimiter.

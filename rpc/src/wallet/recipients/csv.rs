@@ -4,6 +4,7 @@
 
 use super::{Problem, invalid};
 
+#[derive(Clone)]
 pub(super) struct Row {
     /// The line on which the row starts, from 1.
     pub line: usize,

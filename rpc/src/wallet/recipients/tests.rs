@@ -177,3 +177,83 @@ fn a_payout_report_yields_the_on_chain_payouts_that_await_payment() {
         assert_eq!(list(&text, None, None).unwrap().skipped.iter().filter(|line| line.contains("left out")).count(), 3);
     }
 }
+
+/// The warnings about a list of two payments, of 0.5 and 0.25 BTC, with one more column.
+fn warnings_with(heading: &str, [first, second]: [&str; 2]) -> Vec<String> {
+    let read = list(&format!("Address;Amount (BTC);{heading}\n@1;0.5;{first}\n@2;0.25;{second}"), None, None);
+    let read = read.unwrap_or_else(|problem| panic!("{heading}: {problem:?}"));
+    assert_eq!(Vec::from_iter(read.recipients.iter().map(|row| row.amount.to_sat())), [50_000_000, 25_000_000]);
+    read.warnings
+}
+
+#[test]
+fn a_row_that_the_list_calls_settled_is_paid_with_a_warning() {
+    for (heading, open, settled) in [
+        ("Status", "Awaiting Payment", "Paid"),
+        ("Status", "AUTHORISED", "DRAFT"),
+        ("Status", "", "Zapłacone"),
+        ("Invoice Status", "Overdue", "Closed"),
+        ("payment_state", "not_paid", "partial"),
+        ("State", "AwaitingPayment", "InProgress"),
+        ("Zahlungsstatus", "offen", "erledigt"),
+        ("Paid?", "FALSE", "TRUE"),
+        ("Paid (Y/N)", "N", "Y"),
+        ("Paid", "☐", "✓"),
+        ("A/P Paid", "Unpaid", "Paid"),
+        ("Date paid", "", "01/03/2025"),
+        ("InvoiceAmountPaid", "0.0000", "0.1000"),
+        ("Amount paid (USD)", "$0.00", "$90.00"),
+        ("TxID", "-", "4a5e1e"),
+        ("On hold", "no", "yes"),
+        ("Amount Due", "0,50", "0,20"),
+        ("INVOICEAMOUNTDUE", "50000000", "0"),
+        ("Open Balance", "0.5", ""),
+        ("Balance (BTC)", "0.5", "-0.25"),
+        ("Outstanding (NZD)", "900.00", "0.00"),
+        ("Approved", "yes", "no"),
+        ("Memo", "Paid leave", "paid 2025-03-01"),
+    ] {
+        let warnings = warnings_with(heading, [open, settled]);
+        let start = format!("The column \"{heading}\" says that line 3 may");
+        assert!(matches!(&warnings[..], [warning] if warning.starts_with(&start)), "{heading}: {warnings:?}");
+    }
+    let unheaded = list("@1,0.5,Ann\n@2,0.5,CANCELLED", None, None).unwrap().warnings;
+    assert!(unheaded.iter().any(|warning| warning.starts_with("Column 3 says that line 2 may")), "{unheaded:?}");
+}
+
+#[test]
+fn columns_that_only_look_like_a_status_raise_no_warning() {
+    for (heading, cells) in [
+        ("State", ["CA", "Texas"]),
+        ("Employment status", ["Full-time", "Contractor"]),
+        ("Due date", ["45717", "45718"]),
+        ("Due", ["01.03.2025", "2025-03-02"]),
+        ("Days past due", ["0", "12"]),
+        ("Paid to", ["Ann", "Bob"]),
+        ("Paid in", ["BTC", "BTC"]),
+        ("Paid hours", ["160", "80"]),
+        ("Balance USD", ["45000", "22500"]),
+    ] {
+        assert_eq!(warnings_with(heading, cells), [""; 0], "{heading}");
+    }
+    assert_eq!(list("Address;Due (BTC)\n@1;0.5\nbitcoin:@2?amount=1;", None, None).unwrap().warnings, [""; 0]);
+}
+
+#[test]
+fn a_warning_names_every_settled_line() {
+    let mut text = "Bills\nAddress,BTC,Status".to_owned();
+    for line in 3..=14_u8 {
+        let address = Address::p2wsh(bitcoin::Script::from_bytes(&[line]), Network::Regtest);
+        let status = match line {
+            3 => "Void",
+            5 | 12 => "Open",
+            13 => "Draft",
+            14 => "Sent",
+            _ => "Paid",
+        };
+        text += &format!("\n{address},0.5,{status}");
+    }
+    let expected = "The column \"Status\" says that lines 3, 4, 6 to 11, 13, 14 may not be due as listed \
+        (\"Void\", \"Paid\", \"Draft\" and others). They are still paid in full. Remove or correct them";
+    assert_eq!(list(&text, None, None).unwrap().warnings, [expected]);
+}
