@@ -15,7 +15,7 @@ named quorum, mine each transaction at once, and each serve a web console. The m
 so on. MEMBER is such a name, or a number from 1.
 
 A bare devnet is for existing regtest scripts: it starts at height 0 without a wallet, mines only when asked, and loads
-wallets as Bitcoin Core does. The script's bitcoin-cli and bitcoind lead to member 1.
+wallets as Bitcoin Core does. The script's bitcoin-cli and bitcoind lead to member 1, unless they name another node.
 
 Commands:
   up                   create the devnet, or start its stopped members

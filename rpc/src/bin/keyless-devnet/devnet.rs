@@ -188,6 +188,7 @@ impl Devnet {
         process::signal("TERM", &outsiders());
         member::stop(&self.members())?;
         files.detach()?;
+        files.forget_script()?;
         wait_for(|| {
             outsiders().first().map_or(Ok(()), |pid| Err(format!("a node of the script (process {pid}) still runs")))
         })

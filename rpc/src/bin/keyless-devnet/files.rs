@@ -3,7 +3,7 @@
 use std::fs::{self, DirBuilder};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{DirBuilderExt as _, symlink};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use crate::Result;
 
@@ -11,6 +11,11 @@ use crate::Result;
 pub fn cannot(action: &str, path: &Path) -> impl FnOnce(io::Error) -> String + use<> {
     let start = format!("cannot {action} {}", path.display());
     move |error| format!("{start}: {error}")
+}
+
+/// The absolute path, without links if it exists.
+pub fn resolved(path: &Path) -> PathBuf {
+    fs::canonicalize(path).or_else(|_| std::path::absolute(path)).unwrap_or_else(|_| path.to_owned())
 }
 
 /// Creates a directory and its parents, for this user only.

@@ -6,12 +6,14 @@
 //! | --- | --- |
 //! | `command_line` | commands, options and help |
 //! | `files`, `process`, `node_options` | files, processes, and the options of a node |
+//! | `placeholders` | files that only keep a script's `regtest` directory in place |
 //! | `script_node` | member 1 as a script has started it |
 //! | `member` | one node: its data directory, process and RPC calls |
 //! | `devnet` | the directory and its state file |
 //! | `configure` | identities, ports and each member's `bitcoin.conf` |
 //! | `up` | starting members, and the funded wallet |
 //! | `status` | the table of members |
+//! | `route` | which node a script's call names |
 //! | `stand_in` | a script's `bitcoind` and `bitcoin-cli` |
 //! | `run` | a devnet that lasts as long as one script |
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::panic))]
@@ -22,7 +24,9 @@ mod devnet;
 mod files;
 mod member;
 mod node_options;
+mod placeholders;
 mod process;
+mod route;
 mod run;
 mod script_node;
 mod stand_in;

@@ -122,6 +122,15 @@ impl Member {
         Ok(command)
     }
 
+    /// Starts the member with its own configuration, for a script's `bitcoind` that names its directory.
+    pub fn own_node_command(&self) -> Result<Command> {
+        let program = self.script_files().member_program();
+        write_link(&program, &process::program("keylessd")?)?;
+        let mut command = Command::new(program);
+        command.arg(self.datadir_option()).arg("-regtest").env_remove(SCRIPT_VARIABLE);
+        Ok(command)
+    }
+
     /// Creates the identity if there is none.
     pub fn peer_id(&self) -> Result<String> {
         output(Command::new(process::program("keylessd")?).args([

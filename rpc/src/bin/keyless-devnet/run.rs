@@ -22,6 +22,8 @@ const NOT_EXECUTABLE: u8 = 126;
 const NOT_FOUND: u8 = 127;
 /// How long the script's background processes have between SIGTERM and SIGKILL.
 const TERM_GRACE: Duration = Duration::from_secs(10);
+/// A suite with a data directory for each test causes a warning for each.
+const MAX_WARNINGS: usize = 10;
 
 /// While these are caught, the process lives to clean up.
 struct Signals {
@@ -64,7 +66,7 @@ pub async fn run(parent: Option<&Path>, request: UpRequest, script: &OsStr, word
             return Ok(u8::try_from(process::SIGNALLED + kind.as_raw_value()).unwrap_or(1));
         }
         match script_command(&devnet, script)?.args(words).spawn() {
-            Ok(child) => supervise(child, &dir, &mut signals).await,
+            Ok(child) => supervise(child, &dir, &mut signals).await.inspect(|_| repeat_warnings(&devnet)),
             Err(error) => {
                 complain(&format!(
                     "error: cannot run {0}: {error}. Name a program, or a shell and its script: run -- bash {0}",
@@ -92,6 +94,16 @@ fn script_command(devnet: &Devnet, script: &OsStr) -> Result<Command> {
     let mut command = Command::new(if is_only_here { Path::new(".").join(script) } else { script.into() });
     command.env("PATH", path).env(DIR_VARIABLE, dir).env(SCRIPT_VARIABLE, dir);
     Ok(command)
+}
+
+fn repeat_warnings(devnet: &Devnet) {
+    let warnings = devnet.first_member().script_files().warnings();
+    for warning in warnings.iter().take(MAX_WARNINGS) {
+        complain(&format!("keyless-devnet: during the script: {warning}"));
+    }
+    if warnings.len() > MAX_WARNINGS {
+        complain(&format!("keyless-devnet: there were {} more warnings.", warnings.len() - MAX_WARNINGS));
+    }
 }
 
 fn script_processes(dir: &Path) -> Vec<u32> {

@@ -4,16 +4,15 @@
 //! the script finds the cookie, log and wallets where it expects them, and no share outlives its quorum.
 
 use std::fs;
+use std::io::Write as _;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use crate::Result;
 use crate::files::{cannot, remove, write_link, write_whole};
-use crate::node_options::{self, CONNECTION, is_one_of};
-
-const DEFAULT_RPC_PORT: u16 = 18_443;
+use crate::node_options::{self, CONNECTION, DEFAULT_RPC_PORT, is_one_of};
+use crate::{Result, complain, placeholders};
 
 #[derive(Serialize, Deserialize)]
 pub struct ScriptNode {
@@ -36,7 +35,7 @@ impl ScriptNode {
     }
 
     pub fn rpc_port(&self) -> String {
-        self.setting("rpcport").unwrap_or_else(|| DEFAULT_RPC_PORT.to_string())
+        self.setting("rpcport").unwrap_or_else(|| DEFAULT_RPC_PORT.to_owned())
     }
 
     fn config_file(&self) -> PathBuf {
@@ -46,7 +45,10 @@ impl ScriptNode {
     /// Whether the script has deleted the node's data to start afresh.
     pub fn is_deleted(&self) -> bool {
         let chain = self.datadir.join("regtest");
-        if self.is_linked { !chain.join("cosigner_identity").exists() } else { chain.symlink_metadata().is_err() }
+        if self.is_linked {
+            return !chain.join("cosigner_identity").exists();
+        }
+        chain.symlink_metadata().is_err() || placeholders::fill(&chain)
     }
 }
 
@@ -80,6 +82,28 @@ impl ScriptFiles {
         self.dir.join("starting")
     }
 
+    /// Holds the `host:port` that the script called first, while it has started no node.
+    pub fn alias(&self) -> PathBuf {
+        self.dir.join("alias")
+    }
+
+    fn warnings_file(&self) -> PathBuf {
+        self.dir.join("warnings")
+    }
+
+    /// Prints a warning once. Scripts often discard standard error, so `run` repeats it at the end.
+    pub fn warn(&self, warning: &str) {
+        if !self.warnings().iter().any(|earlier| earlier == warning) {
+            complain(&format!("keyless-devnet: {warning}"));
+            let file = fs::File::options().append(true).create(true).open(self.warnings_file());
+            let _ = file.and_then(|mut file| file.write_all(format!("{warning}\n").as_bytes()));
+        }
+    }
+
+    pub fn warnings(&self) -> Vec<String> {
+        fs::read_to_string(self.warnings_file()).unwrap_or_default().lines().map(str::to_owned).collect()
+    }
+
     fn record(&self) -> PathBuf {
         self.dir.join("node.json")
     }
@@ -93,10 +117,7 @@ impl ScriptFiles {
         self.detach()?;
         self.unlink(&datadir)?;
         let link = datadir.join("regtest");
-        // Scripts make these in advance. Only empty directories are removed.
-        if !link.is_symlink() && fs::read_dir(&link).is_ok_and(|entries| entries.count() <= 1) {
-            let _ = (fs::remove_dir(link.join("wallets")), fs::remove_dir(&link));
-        }
+        placeholders::set_aside(&datadir)?;
         let mut node = ScriptNode { datadir, is_linked: link.symlink_metadata().is_err(), options };
         if !node.is_linked && node.config_file().exists() {
             node.options.push(format!("-conf={}", node.config_file().display()));
@@ -117,6 +138,11 @@ impl ScriptFiles {
         remove(&self.record())
     }
 
+    /// Forgets the script's further nodes and its warnings, for the next script.
+    pub fn forget_script(&self) -> Result<()> {
+        remove(&self.outsider_program()).and_then(|()| remove(&self.warnings_file()))
+    }
+
     /// Whether a data directory leads to the member's data, also after the script has moved or copied it.
     pub fn is_linked_from(&self, datadir: &Path) -> bool {
         fs::read_link(datadir.join("regtest")).is_ok_and(|target| target == self.member_chain)
@@ -124,6 +150,9 @@ impl ScriptFiles {
 
     fn unlink(&self, datadir: &Path) -> Result<()> {
         let link = datadir.join("regtest");
-        if self.is_linked_from(datadir) { fs::remove_file(&link).map_err(cannot("delete", &link)) } else { Ok(()) }
+        if self.is_linked_from(datadir) {
+            fs::remove_file(&link).map_err(cannot("delete", &link))?;
+        }
+        placeholders::restore(datadir)
     }
 }

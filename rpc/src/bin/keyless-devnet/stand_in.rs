@@ -1,9 +1,10 @@
-//! The `bitcoind` and `bitcoin-cli` on a script's `PATH`. They are links to this program, and lead to member 1.
+//! The `bitcoind` and `bitcoin-cli` on a script's `PATH`. They are links to this program, and lead to member 1
+//! unless they name another node.
 
 use std::ffi::OsString;
 use std::fs;
 use std::os::unix::process::CommandExt as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Command, ExitCode};
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use crate::devnet::{Devnet, Location};
 use crate::files::{cannot, create_private_dir, remove, write_link, write_whole};
 use crate::member::{self, Member, wait_for, wait_up_to};
 use crate::node_options::{self, CONNECTION, REGTEST, is_one_of};
-use crate::script_node::ScriptNode;
+use crate::route::{self, Route};
 use crate::{Result, complain, process, up};
 
 const NODE_NAMES: [&str; 2] = ["bitcoind", "keylessd"];
@@ -78,13 +79,6 @@ fn without_chain(mut options: Vec<String>) -> Result<Vec<String>> {
     Ok(options)
 }
 
-/// The data directory of `-datadir`, or of the file of `-conf`.
-fn named_datadir(options: &[String]) -> Option<PathBuf> {
-    let configured = || node_options::setting(Path::new(node_options::value(options, "conf")?), "datadir");
-    let dir = node_options::value(options, "datadir").map(str::to_owned).or_else(configured)?;
-    fs::canonicalize(&dir).or_else(|_| std::path::absolute(&dir)).ok()
-}
-
 fn default_datadir() -> Result<PathBuf> {
     let dir = std::env::home_dir().ok_or("HOME is not set. Give bitcoind a -datadir.")?.join(".bitcoin");
     create_private_dir(&dir)?;
@@ -93,9 +87,12 @@ fn default_datadir() -> Result<PathBuf> {
 
 /// Prepares the quorum for the script's `bitcoind`, and returns the command that starts its node.
 fn node_command(devnet: &mut Devnet, options: Vec<String>) -> Result<Command> {
-    let datadir = named_datadir(&options).map_or_else(default_datadir, Ok)?;
+    let datadir = node_options::datadir(&options).map_or_else(default_datadir, Ok)?;
     if !datadir.is_dir() {
         return Err(format!("Specified data directory \"{}\" does not exist.", datadir.display()));
+    }
+    if let Some(member) = route::member_in(devnet, &datadir) {
+        return named_member_command(&member, options);
     }
     let first = devnet.first_member();
     let files = first.script_files();
@@ -107,8 +104,9 @@ fn node_command(devnet: &mut Devnet, options: Vec<String>) -> Result<Command> {
             member::stop(std::slice::from_ref(&first))?;
         }
         Some(earlier) if !has_data && earlier.datadir != datadir => {
-            complain(&format!(
-                "keyless-devnet: member 1 is the node in {}. The node in {} has an embedded quorum.",
+            files.warn(&format!(
+                "member 1 is the node in {}, so the node in {} has an embedded quorum. To give it the real quorum, \
+                 delete the first directory before this node starts.",
                 earlier.datadir.display(),
                 datadir.display()
             ));
@@ -117,14 +115,17 @@ fn node_command(devnet: &mut Devnet, options: Vec<String>) -> Result<Command> {
             command.args(REGTEST).args(options);
             return Ok(command);
         }
-        // The node refuses a second start in Core's words.
-        Some(_) if answers_unless_stopped(&first)? => return first.node_command(),
+        // The node refuses a second start in Core's words, unless the first has stopped by then.
+        Some(_) if answers_unless_stopped(&first)? => {
+            write_whole(&files.starting_marker(), "")?;
+            return first.node_command();
+        }
         Some(_) => {}
     }
     let node = files.attach(datadir, options)?;
     if !node.is_linked {
-        complain(&format!(
-            "keyless-devnet: {}/regtest holds earlier data and is left alone. This node's data is in {}.",
+        files.warn(&format!(
+            "{}/regtest holds earlier data and is left alone. This node's data is in {}.",
             node.datadir.display(),
             first.chain_dir().display()
         ));
@@ -136,38 +137,51 @@ fn node_command(devnet: &mut Devnet, options: Vec<String>) -> Result<Command> {
     first.node_command()
 }
 
+/// The command for a `bitcoind` that names a member's own directory.
+fn named_member_command(member: &Member, mut options: Vec<String>) -> Result<Command> {
+    options.retain(|word| !is_one_of(word, &["datadir", "conf"]));
+    if let Some(word) = options.iter().find(|word| is_one_of(word, &CONNECTION)) {
+        let (name, file) = (node_options::split(word).0, member.config_file());
+        return Err(format!("{}'s port and credentials are in {}. Remove -{name}.", member.name, file.display()));
+    }
+    let files = member.script_files();
+    // The script does not know that member 1 runs already.
+    if member.number == 1 && files.node().is_none() {
+        member::stop(std::slice::from_ref(member))?;
+    }
+    let mut command = member.own_node_command()?;
+    if !answers_unless_stopped(member)? {
+        files.detach()?;
+    }
+    write_whole(&files.starting_marker(), "")?;
+    command.args(options);
+    Ok(command)
+}
+
 /// Waits out a start or a shutdown. Returns whether the member runs.
 fn answers_unless_stopped(member: &Member) -> Result<bool> {
     wait_for(|| if member.is_running() { member.height().map(drop) } else { Ok(()) })?;
     Ok(member.is_running())
 }
 
-/// Once the script starts its own nodes, a call's options say which one it means.
-fn is_for_outsider(node: &ScriptNode, options: &[String]) -> bool {
-    match node_options::value(options, "rpcport") {
-        Some(port) => port != node.rpc_port(),
-        None => match (named_datadir(options), node_options::value(options, "conf")) {
-            (Some(datadir), _) => datadir != node.datadir,
-            (None, Some(file)) => {
-                node_options::setting(Path::new(file), "rpcport").is_some_and(|port| port != node.rpc_port())
-            }
-            (None, None) => false,
-        },
-    }
-}
-
 /// The script's `bitcoin-cli`.
 fn call(devnet: &Devnet, mut client: Command, mut options: Vec<String>, rest: &[OsString]) -> Result<ExitCode> {
     let first = devnet.first_member();
     wait_for_start(devnet, &first)?;
-    client.args(REGTEST);
-    if first.script_files().node().is_some_and(|node| is_for_outsider(&node, &options)) {
-        return Err(process::exec(client.args(options).args(rest)));
-    }
-    options.retain(|word| !is_one_of(word, &CONNECTION));
-    client.args(first.connection()).args(&options).args(rest);
+    let route = route::route(devnet, &options)?;
+    let typed: Vec<String> = options.extract_if(.., |word| is_one_of(word, &CONNECTION)).collect();
+    let (connection, is_for_first) = match route {
+        Route::Member(member) if member.number == first.number => (member.connection(), true),
+        Route::Member(member) => {
+            wait_for_start(devnet, &member)?;
+            (member.connection(), false)
+        }
+        Route::FirstAsTyped => (typed, true),
+        Route::AsTyped => (typed, false),
+    };
+    client.args(REGTEST).args(connection).args(&options).args(rest);
     let method = rest.first().and_then(|method| method.to_str()).unwrap_or_default();
-    if !CALLS_FOR_ALL.contains(&method) {
+    if !is_for_first || !CALLS_FOR_ALL.contains(&method) {
         return Err(process::exec(&mut client));
     }
     let cosigners = running_cosigners(devnet);
@@ -184,15 +198,16 @@ fn call(devnet: &Devnet, mut client: Command, mut options: Vec<String>, rest: &[
 }
 
 /// A script sleeps for as long as bitcoind takes to start. A member takes longer, and also needs its links.
-fn wait_for_start(devnet: &Devnet, first: &Member) -> Result<()> {
-    let files = first.script_files();
+fn wait_for_start(devnet: &Devnet, member: &Member) -> Result<()> {
+    let files = member.script_files();
     if files.starting_marker().exists() && files.node().is_none() {
         std::thread::sleep(BACKGROUND_START);
     }
     let _lock = devnet.location.lock()?;
-    if files.starting_marker().exists() && answers_unless_stopped(first) == Ok(true) {
-        let others = running_cosigners(devnet).len();
-        let _ = wait_up_to(PATIENCE, || up::connected(first, others));
+    if files.starting_marker().exists() && answers_unless_stopped(member) == Ok(true) {
+        let others =
+            devnet.members().iter().filter(|other| other.number != member.number && other.is_running()).count();
+        let _ = wait_up_to(PATIENCE, || up::connected(member, others));
     }
     remove(&files.starting_marker())
 }

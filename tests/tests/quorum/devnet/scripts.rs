@@ -43,12 +43,22 @@ fn a_script_that_expects_a_running_node_pays_from_a_bare_quorum() {
         oldest_peer() { cli getpeerinfo | grep '"id"' | sort -V | sed -n 1p; }
         peer=$(oldest_peer)
         test -n "$peer"
-        cli setmocktime $(($(date +%s) + 86400))
+        tomorrow=$(($(date +%s) + 86400))
+        cli setmocktime $tomorrow
         cli -generate 102 >&2
         cli invalidateblock "$(cli getbestblockhash)"
         is "$(keyless-devnet cli bob getblockcount)" 101
         is "$(oldest_peer)" "$peer"
+        carol="$KEYLESS_DEVNET_DIR/node3"
+        bitcoin-cli -datadir="$carol" getcosignerinfo | grep -q '"carol"'
+        bitcoin-cli -datadir="$carol" stop >&2
+        while [ -e "$carol/regtest/bitcoind.pid" ]; do sleep 0.05; done
+        bitcoind -datadir="$carol" -mocktime=$tomorrow -daemon >&2
+        is "$(bitcoin-cli -datadir="$carol" getblockcount)" 101
         keyless-devnet stop carol >&2
+        fails bitcoin-cli -datadir="$carol" uptime
+        bitcoin-cli -rpcconnect=first.invalid uptime >&2
+        fails bitcoin-cli -rpcconnect=second.invalid stop
         cli getmempoolentry "$(cli sendtoaddress "$(cli getnewaddress)" 1)" >&2
         cli getblockcount
         exit 7"#;
@@ -63,7 +73,8 @@ fn a_script_starts_restarts_and_deletes_its_own_node() {
     let devnet = Devnet::new();
     let script = r#"
         cli() { bitcoin-cli -datadir=data "$@"; }
-        mkdir data other
+        mkdir -p data/regtest other
+        echo '*' > data/regtest/.gitignore
         printf '%s\n' regtest=1 [regtest] listen=0 "rpcport=$PORT" rpcuser=a rpcpassword=b > data/bitcoin.conf
         bitcoind -datadir=data -daemon
         cli createwallet w
@@ -75,8 +86,9 @@ fn a_script_starts_restarts_and_deletes_its_own_node() {
         cli loadwallet w
         keyless-devnet cli bob listwalletdir | grep '"w"'
 
-        bitcoind -regtest -datadir=other -listen=0 -rpcport="$OTHER_PORT" -daemonwait
+        bitcoind -regtest -datadir=other -listen=0 -rpcport="$OTHER_PORT" -daemonwait 2> /dev/null
         is "$(cli getblockcount) $(bitcoin-cli -datadir=other -rpcport="$OTHER_PORT" getblockcount)" '3 0'
+        fails bitcoin-cli -datadir=other -rpcport="$PORT" stop
 
         cli stop
         rm -r data/regtest
@@ -85,9 +97,12 @@ fn a_script_starts_restarts_and_deletes_its_own_node() {
         cli createwallet w"#;
     let ports = ["PORT", "OTHER_PORT"].map(|name| (name, free_port().to_string()));
     let output = devnet.script("--members 2", script).envs(ports).output().unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{said}");
+    assert!(said.lines().last().unwrap().contains("other has an embedded quorum"), "{said}");
     devnet.assert_leaves_only(&["data", "other"]);
     assert!(!devnet.0.path().join("data/regtest").is_symlink());
+    assert_eq!(fs::read(devnet.0.path().join("data/regtest/.gitignore")).unwrap(), b"*\n");
 }
 
 #[test]
@@ -95,6 +110,7 @@ fn a_signal_ends_the_script_before_the_quorum_and_earlier_data_is_left_alone() {
     let devnet = Devnet::new();
     let earlier = devnet.0.path().join(".bitcoin/regtest");
     fs::create_dir_all(earlier.join("blocks")).unwrap();
+    fs::write(earlier.join("blocks/blk00000.dat"), "earlier").unwrap();
     let script = r#"
         bitcoind -regtest -listen=0 -rpcport="$PORT" -daemonwait >&2
         trap 'bitcoin-cli getblockcount' EXIT
