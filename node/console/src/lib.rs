@@ -36,6 +36,7 @@ mod cookie;
 mod feed;
 mod form;
 mod guard;
+mod lineage;
 mod login;
 mod markup;
 mod node;

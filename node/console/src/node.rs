@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use keyless_api::approvals::Request;
+use keyless_api::approvals::{PaymentRequest, Request};
 use serde::Deserialize as _;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -165,6 +165,12 @@ impl Client {
             Err(error) if error.code == CallError::UNKNOWN_METHOD => Ok(Vec::new()),
             listed => listed,
         }
+    }
+
+    /// The newest records of the wallet's payment requests. Empty if the user may not list them.
+    pub async fn recent_requests(&self) -> Vec<PaymentRequest> {
+        const COUNT: usize = 25;
+        self.if_allowed("listpaymentrequests", json!([COUNT])).await.ok().flatten().unwrap_or_default()
     }
 
     /// The requests of these wallets, and the invitations. With `review`, they say what is unusual, which takes longer.

@@ -20,14 +20,14 @@ use crate::markup::Tone;
 use crate::node::{CallError, CallResult, Client, ErrorKind};
 use crate::outcome::Outcome;
 use crate::sessions::{Session, same_token};
-use crate::{cookie, standalone};
+use crate::{cookie, lineage, standalone};
 
 const MAX_FORM_BYTES: usize = 1 << 20;
 
 pub struct Page {
     pub app: Arc<App>,
     pub session: Arc<Session>,
-    /// Calls as the session's user, for the wallet in the URL or else the first loaded one.
+    /// Calls as the session's user, for the wallet in the URL or else the first that is not retired.
     pub rpc: Client,
     pub wallets: Vec<String>,
     pub path: String,
@@ -76,7 +76,10 @@ impl FromRequest<Arc<App>> for Page {
             return Err((StatusCode::FORBIDDEN, standalone::refusal(app, &rpc.beyond_role().message)).into_response());
         }
         let wallets = rpc.loaded_wallets().await.unwrap_or_default();
-        let rpc = rpc.for_wallet(query.find("wallet").or(wallets.first().map(String::as_str)));
+        let rpc = rpc.for_wallet(match query.find("wallet") {
+            None => lineage::default_wallet(&rpc, &wallets).await,
+            named => named,
+        });
         Ok(Self {
             app: app.clone(),
             session,

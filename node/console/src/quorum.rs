@@ -19,6 +19,11 @@ pub struct Quorum {
     pub policy: Option<PolicyInfo>,
 }
 
+/// Whether a wallet is frozen on this node.
+pub fn is_frozen(info: &QuorumInfo) -> bool {
+    info.warning_details.iter().any(|warning| warning.kind == "wallet_frozen")
+}
+
 impl Quorum {
     /// `None` for a watch-only wallet.
     pub async fn load(page: &Page) -> CallResult<Option<Self>> {
@@ -63,7 +68,7 @@ impl Quorum {
 
     /// Whether the wallet is frozen on this node.
     pub fn is_frozen(&self) -> bool {
-        self.info.warning_details.iter().any(|warning| warning.kind == "wallet_frozen")
+        is_frozen(&self.info)
     }
 
     pub fn cosigner(&self, member: &Member) -> Option<&Cosigner> {

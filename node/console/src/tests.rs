@@ -4,6 +4,7 @@ mod keys;
 mod pages;
 mod paying;
 mod policy_forms;
+mod requests;
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -44,6 +45,8 @@ struct ScriptedNode {
     policy: Mutex<Option<Value>>,
     /// Results that a test puts in place of the usual ones, by method.
     results: Mutex<HashMap<&'static str, Value>>,
+    /// The results of `getquoruminfo` by wallet, which come before all others.
+    quorums: Mutex<Value>,
     /// Gives `reader` a role, which may not restore wallets.
     has_roles: AtomicBool,
 }
@@ -80,6 +83,10 @@ impl Node for ScriptedNode {
             return Err(CallError::forbidden(user, method));
         }
         self.calls.lock().push((method.to_owned(), wallet.map(str::to_owned)));
+        if let Some(quorum) = self.quorums.lock().get(wallet.unwrap_or_default()).filter(|_| method == "getquoruminfo")
+        {
+            return Ok(quorum.to_string());
+        }
         if let Some(result) = self.results.lock().get(method) {
             return Ok(result.to_string());
         }
@@ -101,6 +108,7 @@ impl Node for ScriptedNode {
             "listpendingapprovals" => json!([
                 {"id": "01", "message": MARKUP, "rule": MARKUP},
                 {"id": "02", "txid": "03", "comment": MARKUP, "user": MARKUP, "unusual": [{"message": MARKUP}],
+                 "frozen": true, "frozen_by": MARKUP,
                  "payments": [{"label": {"text": MARKUP}}]},
             ]),
             "getauditlog" => json!([{"detail": MARKUP}]),

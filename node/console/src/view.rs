@@ -12,7 +12,7 @@ pub mod menu;
 pub mod notes;
 pub mod payment;
 pub mod quorum;
-pub mod replacement;
+pub mod request;
 pub mod steps;
 pub mod sync;
 

@@ -1,7 +1,12 @@
 //! Requests that wait or have waited for an operator, the audit log, and accusations.
 
+pub mod view;
+
 use crate::payments::{Effect, Finding, Payment, Replaces};
 use crate::prelude::*;
+
+/// A row of `listpaymentrequests` lists no more recipients than this.
+pub const RECORDED_RECIPIENTS: usize = 100;
 
 /// A row of `listpendingapprovals`.
 #[result]
@@ -55,6 +60,10 @@ pub struct Request {
     /// Present if other wallet transactions spend the same coins, according to this node's own records. Either they or
     /// this transaction can confirm.
     pub replaces: Option<Replaces>,
+    /// Present if the wallet is frozen on this member, which then signs nothing. An approval counts afterwards.
+    pub frozen: IfTrue,
+    /// If frozen: the members whose operators have frozen it, with their reasons.
+    pub frozen_by: Option<Prose>,
     /// The rejections of recent requests for the same payment.
     pub earlier_answers: IfAny<EarlierAnswer>,
     /// The payer's note, up to 2000 characters. Nothing verifies it.
@@ -158,6 +167,12 @@ pub struct PaymentRequest {
     pub payments: Vec<Payment>,
     /// The fee in BTC, if known.
     pub fee: Nullable<Amount>,
+    /// Present if it was to replace other wallet transactions, according to this node's own records.
+    pub replaces: Option<Replaces>,
+    /// Present while it is open and the wallet is frozen on this member.
+    pub frozen: IfTrue,
+    /// If frozen: the members whose operators have frozen it, with their reasons.
+    pub frozen_by: Option<Prose>,
     /// The operators' answers, each as its own member reports it.
     pub answers: Vec<Answer>,
     /// The rejections of recent requests for the same payment.

@@ -35,6 +35,10 @@ pub struct Entry {
     pub details: Vec<Detail>,
     /// The transaction's note.
     pub comment: Option<String>,
+    /// If it pays only a predecessor or successor that is loaded: that wallet.
+    pub moved_to: Option<String>,
+    /// If it comes from a predecessor or successor that is loaded: that wallet.
+    pub moved_from: Option<String>,
     /// The transaction that it replaced.
     pub replaces_txid: Option<Hex>,
     /// The transaction that now spends its coins.

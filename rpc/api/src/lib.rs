@@ -10,10 +10,12 @@ pub mod members;
 pub mod number;
 pub mod payments;
 pub mod policy;
+pub mod proof_check;
 pub mod quorum;
 pub mod scans;
 pub mod shape;
 pub mod shares;
+pub mod upkeep;
 
 use serde::de::value::{Error, StrDeserializer};
 

@@ -5,11 +5,12 @@ use std::sync::Arc;
 
 use bitcoin::consensus::encode::serialize_hex;
 use bitcoin::hex::DisplayHex;
-use bitcoin::{Amount, Network, Psbt};
+use bitcoin::{Amount, Network, Psbt, SignedAmount};
 use keyless_api::approvals::{
     Accusation, Answer, Answered, AuditCheck, AuditEntry, ChangeRequest, EarlierAnswer, NoteShown, PaymentRequest,
-    Request, Sighash, SignedVersion,
+    RECORDED_RECIPIENTS, Request, Sighash, SignedVersion,
 };
+use keyless_api::payments::Replaces;
 
 use crate::args::Args;
 use crate::backend::Ctx;
@@ -191,7 +192,7 @@ async fn listpendingapprovals(ctx: Ctx, args: Args) -> Result<Vec<Request>, RpcE
         let names: BTreeSet<String> = requests.iter().filter_map(|row| row.wallet.clone()).collect();
         for name in names {
             let Some(wallet) = ctx.wallets()?.get(&name) else { continue };
-            outside.insert(name, OutsideLedger::read(wallet.as_ref()).await);
+            outside.insert(name, OutsideLedger::read(&ctx, wallet.as_ref()).await);
         }
     }
     let mut rows = Vec::new();
@@ -224,6 +225,8 @@ fn with_records(
     let (mut payments, fee) = (row.approval.payments.clone(), row.approval.fee);
     let out = Request {
         replaces,
+        frozen: known.frozen_by.is_some(),
+        frozen_by: known.frozen_by,
         earlier_answers: known.earlier_answers.into_iter().map(earlier_answer).collect(),
         comment: known.comment,
         answers: known.answers.into_iter().map(answer_row).collect(),
@@ -233,8 +236,7 @@ fn with_records(
     let Some((tx, outside)) = reviewed.zip(outside) else { return Ok(out) };
     let total = payments.iter().map(|paid| paid.amount).chain(fee).try_fold(Amount::ZERO, Amount::checked_add);
     payments.retain(|paid| wallet.successor_owning(&paid.script).is_none());
-    let unusual =
-        select::query(wallet, |ledger| unusual::describe(ledger, outside, &tx, &payments, &BTreeMap::new(), network))?;
+    let unusual = unusual::describe(wallet, outside, &tx, &payments, &BTreeMap::new(), network)?;
     Ok(Request { user: known.user, total, unusual: Some(unusual), ..out })
 }
 
@@ -359,19 +361,23 @@ fn page(args: &Args) -> Result<(u64, u64), RpcError> {
 
 async fn listpaymentrequests(ctx: Ctx, args: Args) -> Result<Vec<PaymentRequest>, RpcError> {
     let (records, network) = (records(&ctx, &args, false).await?, ctx.wallets()?.network());
-    Ok(records.into_iter().map(|(wallet, record)| payment_row(wallet, record, network)).collect())
+    records.into_iter().map(|(wallet, record)| payment_row(wallet.as_ref(), record, network)).collect()
 }
 
 async fn listchangerequests(ctx: Ctx, args: Args) -> Result<Vec<ChangeRequest>, RpcError> {
     Ok(records(&ctx, &args, true)
         .await?
         .into_iter()
-        .map(|(wallet, record)| change_row(wallet, record.course))
+        .map(|(wallet, record)| change_row(wallet.name().to_owned(), record.course))
         .collect())
 }
 
-/// One page of the covered wallets' requests, each with its wallet's name.
-async fn records(ctx: &Ctx, args: &Args, of_changes: bool) -> Result<Vec<(String, PaymentRecord)>, RpcError> {
+/// One page of the covered wallets' requests, each with its wallet.
+async fn records(
+    ctx: &Ctx,
+    args: &Args,
+    of_changes: bool,
+) -> Result<Vec<(Arc<dyn WalletHandle>, PaymentRecord)>, RpcError> {
     let (count, skip) = page(args)?;
     let mut wallets = covered(ctx)?;
     // The order of loading differs between members.
@@ -384,7 +390,7 @@ async fn records(ctx: &Ctx, args: &Args, of_changes: bool) -> Result<Vec<(String
         } else {
             wallet.payment_records(latest, 0).await?
         };
-        rows.extend(courses.into_iter().map(|course| (wallet.name().to_owned(), course)));
+        rows.extend(courses.into_iter().map(|course| (Arc::clone(wallet), course)));
     }
     rows.sort_by_key(|(_, record)| record.course.asked);
     let number = |number: u64| usize::try_from(number).unwrap_or(usize::MAX);
@@ -399,22 +405,51 @@ fn earlier_answer(earlier: backend::EarlierAnswer) -> EarlierAnswer {
     EarlierAnswer { answer: answer_row(earlier.answer), request: earlier.request }
 }
 
-fn payment_row(wallet: String, record: PaymentRecord, network: Network) -> PaymentRequest {
-    let PaymentRecord { course, comment, earlier_answers, outcome, versions, obstacle } = record;
+/// The `replaces` field of a row of `listpaymentrequests`.
+fn replaced(wallet: &dyn WalletHandle, record: &PaymentRecord, network: Network) -> Result<Option<Replaces>, RpcError> {
+    let PaymentRecord { course, originals, .. } = record;
+    if originals.is_empty() {
+        return Ok(None);
+    }
+    let may_pay_twice = course.ended.is_none() && wallet.approval_context(&course.id).may_pay_twice;
+    let replaces = select::query(wallet, |ledger| {
+        let originals = Vec::from_iter(originals.iter().filter_map(|txid| ledger.transaction(txid, false)));
+        let old = Vec::from_iter(originals.iter().flat_map(|old| replacements::payments_of(ledger, &old.tx)));
+        // A record has only the start of a long list.
+        let is_same_list =
+            course.payments.len() >= RECORDED_RECIPIENTS && course.payments.iter().all(|paid| old.contains(paid));
+        let payments = if is_same_list { &old } else { &course.payments };
+        replacements::describe(ledger, &originals, payments, course.fee, may_pay_twice, network)
+    })?;
+    // The times cannot order a request and a transaction of the same second, but a replacement pays the higher fee.
+    Ok(replaces.filter(|replaces| course.ended.is_none() || replaces.extra_fee.is_none_or(SignedAmount::is_positive)))
+}
+
+fn payment_row(wallet: &dyn WalletHandle, record: PaymentRecord, network: Network) -> Result<PaymentRequest, RpcError> {
+    let replaces = replaced(wallet, &record, network)?;
+    let PaymentRecord { course, comment, earlier_answers, outcome, versions, obstacle, frozen_by, .. } = record;
+    let mut payments = replacements::payment_rows(&course.payments, network);
+    // A move has one output, and a long list would cost a lookup for each.
+    if let ([row], [paid]) = (payments.as_mut_slice(), course.payments.as_slice()) {
+        row.successor = wallet.successor_owning(&paid.script);
+    }
     let version = |version: PaymentVersion| SignedVersion {
         txid: version.txid.to_string(),
         effect: replacements::shown_effect(version.effect),
         status: version.status.as_str().to_owned(),
     };
-    PaymentRequest {
-        wallet,
+    Ok(PaymentRequest {
+        wallet: wallet.name().to_owned(),
         id: course.id,
         coordinator: course.coordinator,
         user: course.user,
         comment,
         txid: course.txid.map(|txid| txid.to_string()).unwrap_or_default(),
-        payments: replacements::payment_rows(&course.payments, network),
+        payments,
         fee: course.fee,
+        replaces,
+        frozen: frozen_by.is_some(),
+        frozen_by,
         answers: course.answers.into_iter().map(answer_row).collect(),
         earlier_answers: earlier_answers.into_iter().map(earlier_answer).collect(),
         state: course.state.as_str().to_owned(),
@@ -426,7 +461,7 @@ fn payment_row(wallet: String, record: PaymentRecord, network: Network) -> Payme
         asked: course.asked,
         expires: course.expires,
         ended: course.ended,
-    }
+    })
 }
 
 fn change_row(wallet: String, course: RequestCourse) -> ChangeRequest {

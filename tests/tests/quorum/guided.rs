@@ -87,8 +87,8 @@ fn signs_with_approvals(signer: &Daemon, helper: &Daemon) {
     for node in [signer, helper] {
         until_true("the operator is asked", DEADLINE, || node.call("listpendingapprovals", json!([])) != json!([]));
         let mut approve = terminal(node, &["-approve"]);
-        let request = approve.answer("Approve?", "y");
-        assert!(request.contains("asks to sign a message") && request.contains("\"hello\""), "{request}");
+        let request = approve.answer("Approve the", "y");
+        assert!(request.contains("Message to sign, asked by") && request.contains("\"hello\""), "{request}");
         assert_eq!(approve.exit_code(), Some(0));
     }
     let shown = signing.expect("=\r\n");
@@ -187,7 +187,7 @@ fn three_operators_set_up_a_signet_wallet_and_replace_a_lost_disk() {
     setup.expect("waiting for approval");
     let fingerprint = nodes[2].call("getcosignerinfo", json!([]))["fingerprint"].clone();
     for helper in &mut helpers {
-        let request = helper.answer("Approve?", "y");
+        let request = helper.answer("Approve the", "y");
         let joins = format!("Joins:     carol, fingerprint {}", fingerprint.as_str().unwrap());
         assert!(request.contains(&joins) && request.contains("Leaves:    carol"), "{request}");
         assert_eq!(helper.exit_code(), Some(0));
@@ -197,7 +197,7 @@ fn three_operators_set_up_a_signet_wallet_and_replace_a_lost_disk() {
     setup.answer("Policy file", policy);
     set_passphrase(&mut setup, "secret of the new carol");
     back_up(&mut setup, backups.path());
-    assert!(!setup.screen().contains("Approve?"), "{}", setup.screen());
+    assert!(!setup.screen().contains("Approve the"), "{}", setup.screen());
     completes(setup);
     assert_eq!(nodes[2].call("getquoruminfo", json!([]))["ecdsa"], keys);
     assert!(printed(&nodes[0], &["-quorum"]).contains("[ ] The current share is backed up"));
@@ -222,7 +222,7 @@ fn three_operators_set_up_a_signet_wallet_and_replace_a_lost_disk() {
     let mut progress = terminal(&nodes[0], &["-progress"]);
     progress.expect("waiting for approval");
     let mut approve = terminal(&nodes[2], &["-approve"]);
-    assert!(approve.answer("Approve?", "y").contains("Leaves:    bob"));
+    assert!(approve.answer("Approve the", "y").contains("Leaves:    bob"));
     progress.expect("Change of shares done");
     until_true("bob knows", DEADLINE, || printed(&nodes[1], &["-quorum"]).contains("deleteshare vault vault"));
     printed(&nodes[1], &["deleteshare", "vault", "vault"]);
@@ -256,7 +256,7 @@ fn a_waiting_payment_shows_progress_and_is_answered_in_plain_words() {
         progress.expect("waiting for approval");
         let pending = approver.call("listpendingapprovals", json!([]));
         let mut approve = terminal(approver, &["-approve", &pending[0]["id"].as_str().unwrap()[..6]]);
-        let request = approve.answer("Approve?", answer);
+        let request = approve.answer("Approve the", answer);
         assert!(request.contains(&format!("Pays:      {amount} BTC to {RECIPIENT}")), "{request}");
         assert!(request.contains("Fee:       0.00000"), "{request}");
         assert_eq!((approve.exit_code(), payment.exit_code()), (Some(0), Some(code)), "{}", payment.screen());
@@ -279,11 +279,14 @@ fn two_operators_agree_on_a_fallback_key_and_save_its_instructions() {
     alice.answer("Another key", "");
     alice.answer("Delay in blocks", "65536");
     alice.answer("Delay in blocks", "");
-    let request = bob.answer("Approve?", "y");
+    let request = bob.answer("Approve the", "y");
     assert!(request.contains(KEY) && request.contains("52560 blocks (about 365 days)"), "{request}");
     assert!(bob.answer(SAME_WALLET, "y").contains(KEY));
     bob.answer("Policy [1]", "");
+    bob.answer("Sign renewals without asking", "y");
     bob.answer("New passphrase", "");
+    let rules = nodes[1].call("getsigningpolicy", json!([]))["policy"]["rules"].take();
+    assert_eq!((&rules[0]["fee_budget"]["seconds"], &rules[1]["action"]), (&json!(2_592_000), &json!("ask")));
     bob.answer(FOLDER, "");
     let file = nodes[1].datadir().join("fallback.txt");
     bob.answer("New file", file.to_str().unwrap());

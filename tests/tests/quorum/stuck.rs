@@ -90,8 +90,23 @@ fn any_member_bumps_or_cancels_a_payment_and_the_statement_adds_up() {
     let replaces = &request["replaces"];
     assert_eq!((&replaces["txids"], &replaces["effect"]), (&json!([sent]), &json!("feebump")));
     assert_eq!(sat(&replaces["extra_fee"]), sat(&bump["fee"]) - sat(&bump["origfee"]));
+    let record = |wallet: &RpcClient| wallet.call("listpaymentrequests", json!([1]))[0].take();
+    until_true("the payer lists the request", DEADLINE, || record(&a)["replaces"] == *replaces);
+
+    // Both listings report this member's own freeze, and the record stays a fee bump once it is paid.
+    b.call("freezewallet", json!(["a drill"]));
+    for row in [b.call("listpendingapprovals", json!([]))[0].take(), record(&b)] {
+        assert!(row["frozen"] == true && row["frozen_by"].as_str().unwrap().contains("a drill"), "{row}");
+    }
+    for wallet in [&a, &b, &c] {
+        until_true("the freeze arrives", DEADLINE, || record(wallet)["frozen"] == true);
+        wallet.call("unfreezewallet", json!([]));
+        assert_eq!(record(wallet)["frozen"], Value::Null);
+    }
     b.call("approvesigning", json!([request["id"]]));
     seen_by_all(&quorum, &request["txid"]);
+    until_true("the request is paid", DEADLINE, || record(&c)["state"] == "paid");
+    assert_eq!(record(&c)["replaces"], *replaces);
     b.call("setsigningpolicy", json!([{"rules": [{"name": "all", "action": "sign"}]}]));
     mine(&quorum, 0, 1, AWAY);
 

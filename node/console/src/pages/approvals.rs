@@ -3,6 +3,7 @@
 mod history;
 
 use axum::response::Response;
+use keyless_api::approvals::view::View;
 use keyless_api::approvals::{Answer, Answered, ObstacleType, Request};
 use maud::{Markup, html};
 use serde_json::json;
@@ -17,7 +18,8 @@ use crate::page::{Page, url};
 use crate::results::wallet::WalletInfo;
 use crate::view::member::{Name, chip, person, prose, with_members};
 use crate::view::payment::{Summary, answers};
-use crate::view::{layout, quorum, replacement, steps};
+use crate::view::request::banners;
+use crate::view::{layout, quorum, steps};
 
 pub async fn show(page: Page) -> Response {
     layout::page(&page, "Approvals", content(&page).await).await
@@ -45,17 +47,8 @@ async fn content(page: &Page) -> CallResult<Markup> {
     })
 }
 
-pub fn title(request: &Request) -> &'static str {
-    match request.wallet {
-        None => "Invitation to a wallet",
-        Some(_) if request.txid.is_some() => replacement::title(request.replaces.as_ref()),
-        Some(_) if request.address.is_some() => "Message to sign",
-        Some(_) => "Change of shares",
-    }
-}
-
 fn is_for_signature(request: &Request) -> bool {
-    request.txid.is_some() || request.address.is_some()
+    View::of_request(request).purpose.is_signature()
 }
 
 fn earlier_answers(request: &Request) -> impl Iterator<Item = &Answer> {
@@ -72,6 +65,7 @@ pub fn may_answer(page: &Page, request: &Request) -> bool {
 }
 
 fn card(page: &Page, request: &Request) -> Markup {
+    let view = View::of_request(request);
     let summary = Summary {
         page,
         wallet: request.wallet.as_deref(),
@@ -79,7 +73,8 @@ fn card(page: &Page, request: &Request) -> Markup {
         fee: request.fee,
         fee_remark: String::new(),
         note: request.comment.as_deref().unwrap_or_default(),
-        replaces: request.replaces.as_ref(),
+        view,
+        earlier_answers: answers(page, earlier_answers(request)),
         unusual: request.unusual.as_deref().unwrap_or_default(),
         listed: &[],
     };
@@ -91,11 +86,14 @@ fn card(page: &Page, request: &Request) -> Markup {
         // The ID keeps a live update from turning this card into another request's.
         section id={ "request-" (request.id) } .card.request {
             header {
-                h2 { (title(request)) @if let Some(wallet) = &request.wallet { span.muted { " · " bdi { (wallet) } } } }
+                h2 { (view.purpose.title()) @if let Some(wallet) = &request.wallet { span.muted { " · " bdi { (wallet) } } } }
                 span.muted { (relative_time(request.asked)) }
             }
-            @if request.txid.is_some() { (summary.head(warnings(page, request), people)) } @else { (other_subject(page, request)) }
-            footer { (controls(page, request)) }
+            @if request.txid.is_some() { (summary.head(obstacle(page, request), people)) } @else {
+                (banners(page, summary.wallet, &view, &summary.earlier_answers))
+                (other_subject(page, request))
+            }
+            footer { (controls(page, request, &view)) }
             (summary.recipients())
             dl.facts.fine {
                 dt { "Rule or reason" } dd { (prose(page, &request.rule)) }
@@ -108,22 +106,12 @@ fn card(page: &Page, request: &Request) -> Markup {
     }
 }
 
-fn warnings(page: &Page, request: &Request) -> Markup {
+/// What the payment waits for, unless the card says that already.
+fn obstacle(page: &Page, request: &Request) -> Markup {
+    let is_said = |kind| kind == ObstacleType::Approval || (kind == ObstacleType::Frozen && request.frozen);
     html! {
-        @for input in request.sighash.iter().flatten() {
-            (banner(Tone::Bad, html! {
-                "Input " (input.input) " uses the sighash type " (input.kind)
-                ". Whoever has that signature can change the transaction afterwards."
-            }))
-        }
-        @if let Some(obstacle) = request.obstacle.as_ref().filter(|obstacle| obstacle.kind != ObstacleType::Approval) {
+        @if let Some(obstacle) = request.obstacle.as_ref().filter(|obstacle| !is_said(obstacle.kind)) {
             (banner(Tone::Warn, steps::obstacle(page, obstacle)))
-        }
-        @if request.answers.iter().any(|answer| !answer.approved) {
-            (banner(Tone::Bad, html! { strong { "Another operator has rejected this payment." } " Approving it overrules that." }))
-        }
-        @if !request.earlier_answers.is_empty() {
-            (banner(Tone::Warn, html! { strong { "This payment was rejected before." } (answers(page, earlier_answers(request))) }))
         }
     }
 }
@@ -149,22 +137,21 @@ fn other_subject(page: &Page, request: &Request) -> Markup {
     }
 }
 
-fn controls(page: &Page, request: &Request) -> Markup {
+fn controls(page: &Page, request: &Request, view: &View<'_>) -> Markup {
     if !may_answer(page, request) {
         return html! { @if is_for_signature(request) { "An approver" } @else { "An administrator" } " answers this." };
     }
     let (id, wallet) = (hidden("id", &request.id), request.wallet.as_deref());
     html! {
-        // The notice above says that such a replacement can never confirm.
-        @if request.replaces.as_ref().is_none_or(|replaces| !replaces.confirmed) {
+        @if let Some(label) = view.approve_label() {
             (page.post_to(&url("/approvals/approve", wallet, &[]), "", html! {
-                (id) (hidden("rejections", &rejections(request).to_string())) button.primary { "Approve" }
+                (id) (hidden("rejections", &rejections(request).to_string())) button.primary[!view.is_stopped()] { (label) }
             }))
         }
         (page.post_to(&url("/approvals/reject", wallet, &[]), "inline", html! {
             (id)
             input name="reason" placeholder="Reason (optional)" aria-label="Reason for rejecting";
-            button { "Reject" }
+            button { (view.purpose.reject_label()) }
         }))
     }
 }
@@ -178,20 +165,29 @@ async fn approve_as_shown(page: &Page) -> CallResult<Outcome> {
     const REJECTED: &str = "Not approved: someone has rejected this payment since the page was loaded. Read the reason, and \
                             approve again only if the payment is right.";
     let (id, shown) = (page.form.get("id"), page.form.get("rejections").parse().unwrap_or(usize::MAX));
-    let requests = page.requests(false).await.unwrap_or_default();
-    if requests.iter().any(|request| request.id == id && rejections(request) > shown) {
+    let request = submitted(page).await;
+    if request.as_ref().is_some_and(|request| rejections(request) > shown) {
         return Err(CallError::invalid(REJECTED));
     }
     let result: Answered = page.rpc.call("approvesigning", json!([id])).await.map(Option::unwrap_or_default)?;
     if result.asked_again {
         Err(CallError::invalid(REJECTED))
     } else {
-        Ok(Outcome::done("Approved.", &result.warnings))
+        Ok(Outcome::done(
+            request.map_or_else(|| "Approved.".to_owned(), |request| View::of_request(&request).answered(true)),
+            &result.warnings,
+        ))
     }
 }
 
 pub async fn reject(page: Page) -> Response {
+    let request = submitted(&page).await;
+    let message = request.map_or_else(|| "Rejected.".to_owned(), |request| View::of_request(&request).answered(false));
     let result = page.rpc.act("rejectsigning", json!([page.form.get("id"), page.form.get("reason")])).await;
-    let message = "Rejected. The others can still sign without this node, unless a rule requires its approval.";
     page.finish("/approvals", result.map(|warnings| Outcome::done(message, &warnings)))
+}
+
+/// The request that the form names, if it still waits for an answer.
+async fn submitted(page: &Page) -> Option<Request> {
+    page.requests(false).await.ok()?.into_iter().find(|request| request.id == page.form.get("id"))
 }

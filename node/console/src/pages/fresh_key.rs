@@ -5,6 +5,7 @@
 use axum::response::Response;
 use keyless_api::books::AddressBook;
 use keyless_api::policy::PolicyInfo;
+use keyless_api::quorum::Fallback;
 use maud::{Markup, html};
 use serde_json::json;
 
@@ -64,7 +65,7 @@ fn choosing(page: &Page, old: &Quorum) -> Markup {
         div #candidates {
             @for name in others { p { a href=(page.url_with(PATH, &[("to", name)])) { "Continue with " bdi { (name) } } } }
         }
-        (create::form(page, "/move/create", (!old.is_embedded()).then_some(&roster)))
+        (create::form(page, "/move/create", (!old.is_embedded()).then_some(&roster), old.info.fallback.as_ref()))
     };
     card("Step 1 of 4: create the new wallet", content)
 }
@@ -76,6 +77,28 @@ fn action(page: &Page, path: &str, name: &str, fields: Markup) -> Markup {
 
 fn names_form(page: &Page, name: &str) -> Markup {
     action(page, "/move/labels", name, html! { button { "Copy the confirmed recipients" } })
+}
+
+/// The successor's fallback terms, and how they differ from the old wallet's.
+fn fallback_change(old: Option<&Fallback>, new: Option<&Fallback>) -> Markup {
+    let is_same = |old: &Fallback, new: &Fallback| {
+        (&old.keys, old.threshold, old.blocks) == (&new.keys, new.threshold, new.blocks)
+    };
+    let (tone, text) = match (old, new) {
+        (None, None) => return html! {},
+        (Some(_), None) => (
+            Tone::Bad,
+            "The new wallet has no fallback key, and can never get one. The old wallet's key cannot recover the moved coins.",
+        ),
+        (None, Some(_)) => (Tone::Warn, "The new wallet has a fallback key, unlike the old one."),
+        (Some(old), Some(new)) if !is_same(old, new) => {
+            (Tone::Warn, "The fallback terms differ from the old wallet's.")
+        }
+        (Some(_), Some(_)) => {
+            (Tone::Plain, "The fallback terms are the same, but the key's holder needs the new wallet's instructions.")
+        }
+    };
+    html! { (banner(tone, html! { (text) })) @if let Some(terms) = new { (fallback::terms(terms)) } }
 }
 
 fn preparing(page: &Page, old: &Quorum, name: &str, new: &Quorum) -> Markup {
@@ -94,13 +117,16 @@ fn preparing(page: &Page, old: &Quorum, name: &str, new: &Quorum) -> Markup {
                 }
             } }
         }
-        @if let Some(terms) = &new.info.fallback { (fallback::terms(terms)) }
+        (fallback_change(old.info.fallback.as_ref(), new.info.fallback.as_ref()))
         div.checks {
             (check("Policy", "/policy", new.policy_state()))
             (check("Passphrase", "/share", new.passphrase_state()))
             (check("Backup", "/share", new.backup_state()))
+            @if let Some(warning) = new.info.warning_details.iter().find(|warning| warning.kind == "fallback_unexported") {
+                (check("Fallback key", "/fallback", (Tone::Warn, warning.summary.clone())))
+            }
         }
-        p.muted { "Policy, Passphrase and Backup above open the new wallet. Switch back to " bdi { (old.info.wallet) } " afterwards." }
+        p.muted { "The links above open the new wallet. Switch back to " bdi { (old.info.wallet) } " afterwards." }
         div.actions {
             @if new.policy.as_ref().is_some_and(|policy| policy.version == 0) {
                 (action(page, "/move/policy", name, html! { button { "Copy this node's policy" } }))

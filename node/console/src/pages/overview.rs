@@ -2,14 +2,17 @@
 
 use axum::response::Response;
 use keyless_api::approvals::Request;
+use keyless_api::approvals::view::View;
 use keyless_api::books::History;
+use keyless_api::quorum::QuorumInfo;
 use maud::{Markup, html};
 use serde_json::json;
 
 use super::recovery::steps;
 use super::{approvals, freeze, setup};
+use crate::lineage;
 use crate::markup::format::{btc, count, relative_time};
-use crate::markup::{Tone, banner, card, card_with, progress};
+use crate::markup::{Tone, badge, banner, card, card_with, progress};
 use crate::node::{CallError, CallResult};
 use crate::page::Page;
 use crate::quorum::Quorum;
@@ -54,10 +57,11 @@ async fn wallet(page: &Page, quorum: Option<&Quorum>, requests: Markup) -> CallR
     let funds = if page.rpc.may_call("getbalances") { Some(Funds::load(page).await?) } else { None };
     let recent: Option<History> =
         page.rpc.if_allowed("listhistory", json!([{"count": RECENT, "grouped": true}])).await?;
+    let relatives = lineage::relatives(&page.rpc, &page.wallets).await;
     Ok(html! {
         @if let Some(funds) = &funds { section #money .card { (funds.header(page, quorum)) } }
         (setup::last_step(page).await)
-        @if let Some(quorum) = quorum { div #alerts .stack { (alerts(page, quorum)) } }
+        @if let Some(quorum) = quorum { div #alerts .stack { (alerts(page, quorum, &relatives)) } }
         (requests)
         (quorum::sessions(page).await)
         @if let Some(recent) = &recent {
@@ -66,15 +70,16 @@ async fn wallet(page: &Page, quorum: Option<&Quorum>, requests: Markup) -> CallR
                 @else { (history::list(page, &recent.transactions)) }
             })) }
         }
-        @if let Some(quorum) = quorum { (quorum_card(page, quorum)) (freeze::control(page, quorum)) }
+        @if let Some(quorum) = quorum { (quorum_card(page, quorum)) (freeze::control(page, quorum, &relatives)) }
         @else { (layout::watch_only()) (sync::stats(page).await?) }
     })
 }
 
-fn alerts(page: &Page, quorum: &Quorum) -> Markup {
+fn alerts(page: &Page, quorum: &Quorum, relatives: &[QuorumInfo]) -> Markup {
     html! {
         @if let Some(successor) = &quorum.info.successor { (quorum::retired_banner(successor)) }
         (quorum::warning_banners(page, quorum))
+        @for retired in relatives.iter().filter(|other| other.successor.is_some()) { (quorum::retired_warnings(page, retired)) }
         (steps::pointer(page, quorum))
         @if quorum.is_locked() { (quorum::locked_banner(page, &quorum.info.wallet)) }
         @else if !quorum.is_frozen() { (health::obstacle(page, &quorum.health)) }
@@ -88,10 +93,13 @@ fn requests(page: &Page, pending: &[Request]) -> Markup {
     let is_asked = pending.iter().any(|request| approvals::may_answer(page, request));
     let rows = html! {
         @for request in pending.iter().take(RECENT) {
+            @let view = View::of_request(request);
             div.todo {
                 div {
-                    strong { (approvals::title(request)) @if !request.payments.is_empty() { " of " (btc(sum(&request.payments))) } }
-                    @if request.payments.len() > 1 { " to " (count(request.payments.len(), "recipient")) }
+                    strong { (view.purpose.title()) @if view.purpose.is_new_payment() { " of " (btc(sum(&request.payments))) } }
+                    @if view.purpose.is_new_payment() && request.payments.len() > 1 { " to " (count(request.payments.len(), "recipient")) }
+                    @if let Some(name) = request.wallet.as_ref().filter(|_| request.wallet != page.rpc.wallet) { " in " bdi { (name) } }
+                    @if view.is_frozen { " " (badge(Tone::Bad, "Frozen")) }
                     p.muted { "Asked by " (chip(page, &request.coordinator)) " " (relative_time(request.asked)) }
                 }
                 a.button.primary[is_asked] href={ (page.url("/approvals")) "#request-" (request.id) } { "Review" }

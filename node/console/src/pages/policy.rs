@@ -4,6 +4,7 @@ pub mod change;
 mod fields;
 pub mod limits;
 pub mod rule;
+pub mod upkeep;
 
 use axum::response::Response;
 use keyless_api::policy::{Decision, Policy, Rule};
@@ -67,6 +68,7 @@ async fn content(page: &Page) -> CallResult<Markup> {
                     label { "BTC per payment" input name="small" inputmode="decimal" value=(page.typed("small")); }
                     label { "BTC per day" input name="daily" inputmode="decimal" value=(page.typed("daily")); }
                 }
+                (upkeep::offer(&quorum.info))
                 button { "Replace the policy" }
             })))
             (card("Dry run", html! {
@@ -200,6 +202,9 @@ fn conditions(page: &Page, rule: &Rule) -> Markup {
             None => "Payments of any amount",
         }
         @if let Some(limit) = &rule.limit { ", while all that this node has signed stays within " (limits::describe(limit)) }
+        @if let Some(budget) = &rule.fee_budget {
+            ", while the fees of transactions that pay no recipient stay within " (limits::describe(budget))
+        }
         @if let Some(hours) = &rule.hours { ", during " (hours) " UTC" }
         @if let Some(members) = &rule.coordinators { ", requested by " @for id in members { (chip(page, id)) " " } }
         @if let Some(recipients) = rule.recipients.as_ref().filter(|listed| !listed.is_empty()) {
@@ -258,17 +263,17 @@ pub async fn dry_run(page: Page) -> Response {
 pub async fn apply_template(page: Page) -> Response {
     let applied = async {
         let rules = match (page.form.get("small"), page.form.get("daily")) {
-            ("", "") => json!([{"name": "all", "action": "ask"}]),
+            ("", "") => vec![json!({"name": "all", "action": "ask"})],
             ("", _) | (_, "") => return Err(CallError::invalid("Enter both amounts, or leave both empty.")),
             _ => {
                 let limit = json!({"amount": page.form.btc("daily")?, "seconds": DAY_SECS});
                 let small =
                     json!({"name": "small", "action": "sign", "max_amount": page.form.btc("small")?, "limit": limit});
-                json!([small, {"name": "rest", "action": "ask"}])
+                vec![small, json!({"name": "rest", "action": "ask"})]
             }
         };
         let mut current = Current::load(&page).await?;
-        current.policy["rules"] = rules;
+        current.policy["rules"] = upkeep::before(&page.form, rules);
         current.propose(&page).await
     };
     page.finish("/policy", applied.await)

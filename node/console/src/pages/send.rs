@@ -8,8 +8,9 @@ mod subject;
 pub mod sweep;
 
 use axum::response::Response;
+use keyless_api::approvals::view::Purpose;
 use keyless_api::approvals::{ObstacleType, Request};
-use keyless_api::books::{Entry, History};
+use keyless_api::books::{Entry, History, Status};
 use keyless_api::quorum::Session;
 use maud::{Markup, html};
 use serde_json::json;
@@ -25,7 +26,11 @@ use crate::view::member::{chip, prose};
 use crate::view::{history, layout, steps};
 
 pub async fn show_status(page: Page) -> Response {
-    layout::page(&page, "Payment", status(&page).await).await
+    let (title, content) = match status(&page).await {
+        Ok((purpose, content)) => (purpose.map_or("Request", Purpose::title), Ok(content)),
+        Err(error) => ("Request", Err(error)),
+    };
+    layout::page(&page, title, content).await
 }
 
 /// The history's row of a transaction, if the user may read it.
@@ -36,7 +41,8 @@ async fn history_row(page: &Page, txid: &str) -> CallResult<Option<Entry>> {
     })
 }
 
-async fn status(page: &Page) -> CallResult<Markup> {
+/// The page, and what its request does if that is known.
+async fn status(page: &Page) -> CallResult<(Option<Purpose>, Markup)> {
     let (sessions, id) = (page.rpc.get::<Vec<Session>>("listsigningsessions").await?, page.query.get("id"));
     let payment = sessions.iter().find(|session| session.id == id && session.kind == "payment");
     let payment = payment.ok_or_else(|| {
@@ -52,6 +58,7 @@ async fn status(page: &Page) -> CallResult<Markup> {
         _ if obstacle.is_some_and(|obstacle| obstacle.kind == ObstacleType::Coins) => {
             (0, Tone::Warn, "Waiting for coins")
         }
+        _ if obstacle.is_some_and(|obstacle| obstacle.kind == ObstacleType::Frozen) => (1, Tone::Bad, "Frozen"),
         _ if obstacle.is_some_and(|obstacle| obstacle.kind != ObstacleType::Approval) => {
             (1, Tone::Warn, "Waiting for members")
         }
@@ -64,19 +71,22 @@ async fn status(page: &Page) -> CallResult<Markup> {
     // A session ends with the broadcast, so only the history knows of a later cancellation or replacement.
     let row = if payment.state == "done" && !txid.is_empty() { history_row(page, txid).await? } else { None };
     let subject = Subject::find(page, payment, row.as_ref()).await;
+    let purpose = subject.as_ref().map(|subject| subject.purpose);
+    let noun = purpose.map_or("request", Purpose::noun);
+    let is_settled = payment.state == "failed" || row.as_ref().is_some_and(|row| row.status != Status::Unconfirmed);
     let superseded = row.filter(|row| !history::counts_toward_balance(row.status));
     let state = superseded.as_ref().map_or_else(|| badge(tone, state), history::status);
     let requests =
         page.rpc.call::<Vec<Request>>("listpendingapprovals", json!([false, true])).await.unwrap_or_default();
     let asks_operator = requests.iter().any(|request| request.txid.as_deref() == Some(txid));
-    Ok(html! {
-        @if let Some(subject) = &subject { (subject) }
+    let content = html! {
+        @if let Some(subject) = &subject { (subject.card(is_settled)) }
         div #status .narrow { (card_with("Progress", html! { div role="status" { (state) } }, html! {
             @if let Some(error) = payment.error.as_deref() {
                 (banner(Tone::Bad, prose(page, error)))
                 p {
-                    "Look at Approvals and the history before you pay again. If this was to speed up or cancel a \
-                     payment, the original still stands, and may have confirmed."
+                    @if let Some(rest) = purpose.and_then(Purpose::otherwise) { "Without the " (noun) ", " (rest) ". " }
+                    "Look at Approvals and the history before you try again."
                 }
                 div.actions {
                     a.button.primary href=(page.url("/wallet")) { "History" }
@@ -97,7 +107,7 @@ async fn status(page: &Page) -> CallResult<Markup> {
                     }
                 }
                 @if current == stages.len() {
-                    @if superseded.is_some() { p { "This payment has changed since its broadcast. View it before you pay again." } }
+                    @if superseded.is_some() { p { "This " (noun) " has been superseded since its broadcast. View it before you try again." } }
                     (copyable(txid))
                     div.actions {
                         a.button.primary href=(page.url_with("/wallet/transaction", &[("txid", txid)])) {
@@ -108,7 +118,7 @@ async fn status(page: &Page) -> CallResult<Markup> {
                     @if let Some(obstacle) = obstacle.filter(|it| it.kind != ObstacleType::Approval || payment.waiting_for.is_empty()) {
                         (banner(Tone::Warn, html! {
                             p { (steps::obstacle(page, obstacle)) }
-                            p { "The payment then goes on by itself." }
+                            p { "The " (noun) " then goes on by itself." }
                         }))
                     }
                     @if asks_operator {
@@ -117,19 +127,31 @@ async fn status(page: &Page) -> CallResult<Markup> {
                         }))
                     }
                     p.muted {
-                        "You can leave this page. The payment stays open and expires "
+                        "You can leave this page. The " (noun) " stays open and expires "
                         (relative_time(payment.expires)) "."
                     }
                     (page.post("/sessions/abort", "actions", html! {
-                        (hidden("id", id)) button.danger { "Cancel payment" }
+                        (hidden("id", id)) button.danger { (purpose.map_or_else(|| "Withdraw the request".to_owned(), Purpose::withdraw_label)) }
                     }))
                 }
             }
         })) }
-    })
+    };
+    Ok((purpose, content))
 }
 
 pub async fn abort(page: Page) -> Response {
-    let result = page.rpc.act("abortsigningsession", json!([page.form.get("id")])).await;
-    page.finish("/", result.map(|warnings| Outcome::done("The session has ended on this node.", &warnings)))
+    let id = page.form.get("id");
+    let sessions = page.rpc.get::<Vec<Session>>("listsigningsessions").await.unwrap_or_default();
+    let subject = match sessions.iter().find(|session| session.id == id && session.kind == "payment") {
+        Some(payment) => Subject::find(&page, payment, None).await,
+        None => None,
+    };
+    let message = match subject.map(|subject| (subject.purpose.noun(), subject.purpose.otherwise())) {
+        Some((noun, Some(rest))) => format!("The {noun} is withdrawn, so {rest}."),
+        Some((noun, None)) => format!("The {noun} is withdrawn."),
+        None => "The session has ended on this node.".to_owned(),
+    };
+    let result = page.rpc.act("abortsigningsession", json!([id])).await;
+    page.finish("/", result.map(|warnings| Outcome::done(message, &warnings)))
 }

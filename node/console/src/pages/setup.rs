@@ -5,11 +5,13 @@ pub mod create;
 use axum::response::Response;
 use keyless_api::members::{Added, Cosigner, OwnInfo};
 use keyless_api::policy::PolicyInfo;
+use keyless_api::quorum::QuorumInfo;
 use maud::{Markup, html};
 use serde_json::json;
 
 use self::create::Roster;
 use super::policy::change::Current;
+use super::policy::upkeep;
 use crate::markup::{Tone, badge, banner, card, copyable, hidden, table};
 use crate::node::{CallError, CallResult};
 use crate::outcome::Outcome;
@@ -159,7 +161,7 @@ fn create_form(page: &Page, cosigners: &[Cosigner], standalone: bool) -> Markup 
     }
     let trusted = cosigners.iter().filter(|peer| peer.left.is_empty() && !peer.suspended);
     let roster = Roster { cosigners, proposed: trusted.map(|peer| peer.peerid.as_str()).collect(), threshold: 2 };
-    create::form(page, "/setup/create", (!standalone).then_some(&roster))
+    create::form(page, "/setup/create", (!standalone).then_some(&roster), None)
 }
 
 pub async fn save_name(page: &Page) -> CallResult<Vec<String>> {
@@ -205,11 +207,15 @@ pub async fn last_step(page: &Page) -> Markup {
     let lacks_policy = page.rpc.get::<PolicyInfo>("getsigningpolicy").await.is_ok_and(|info| info.policy.is_none());
     html! {
         @if lacks_policy && page.rpc.is_administrator() {
+            @let quorum = page.rpc.get::<QuorumInfo>("getquoruminfo").await.unwrap_or_default();
             div #unfinished { (card("Last step: let this node sign", html! {
                 p { "This node signs nothing until it has a policy. Every member chooses its own, and can change it later." }
-                (page.post("/setup/policy", "actions", html! {
-                    button.primary { "Ask me about every payment" }
-                    a.button href=(page.url("/policy")) { "Write other rules" }
+                (page.post("/setup/policy", "stack", html! {
+                    (upkeep::offer(&quorum))
+                    div.actions {
+                        button.primary { "Ask me about every payment" }
+                        a.button href=(page.url("/policy")) { "Write other rules" }
+                    }
                 }))
             })) }
         }
@@ -222,7 +228,7 @@ pub async fn set_first_policy(page: Page) -> Response {
         if current.info.policy.is_some() {
             return Err(CallError::invalid("This node has a policy by now. Change it on the Policy page."));
         }
-        current.policy["rules"] = json!([{"name": "all", "action": "ask"}]);
+        current.policy["rules"] = upkeep::before(&page.form, vec![json!({"name": "all", "action": "ask"})]);
         let warnings = page.rpc.act("setsigningpolicy", json!([current.policy.to_string()])).await?;
         Ok(Outcome::done("This node now signs the payments that you approve.", &warnings))
     };

@@ -3,8 +3,9 @@
 use axum::response::Response;
 use bitcoin::Transaction;
 use bitcoin::consensus::encode::deserialize_hex;
+use keyless_api::approvals::view::View;
 use keyless_api::books::{Category, Entry, History, Status};
-use keyless_api::payments::SentOrDrafted;
+use keyless_api::payments::RecipientList;
 use maud::{Markup, html};
 use serde_json::json;
 
@@ -14,8 +15,8 @@ use crate::markup::format::{abbreviated, address, btc, btc_change, grouped, time
 use crate::markup::{Tone, badge, banner, card, card_with, copyable, table};
 use crate::node::{CallError, CallResult, ErrorKind};
 use crate::outcome::Outcome;
-use crate::page::Page;
-use crate::results::wallet::CoreEntry;
+use crate::page::{Page, url};
+use crate::results::wallet::{CoreEntry, Drafted};
 use crate::view::notes::Notes;
 use crate::view::{fee, history, layout};
 
@@ -44,6 +45,9 @@ async fn content(page: &Page) -> CallResult<Markup> {
             dl {
                 dt { "ID" } dd { (copyable(&tx.txid)) }
                 dt { "Date" } dd { (time(row.time)) }
+                @if let Some((direction, name)) = history::moved(&row) {
+                    dt { "Moved" } dd { a href=(url(PATH, Some(name), &[("txid", txid)])) { (direction) " wallet " bdi { (name) } } }
+                }
                 @if let Some(fee) = row.fee {
                     dt { "Fee" }
                     dd {
@@ -119,7 +123,7 @@ fn remedies(page: &Page, tx: &CoreEntry, row: &Entry) -> Markup {
             }
         }
         (fee::fields(page, "2"))
-        @if has_one_output && row.category == Category::Send {
+        @if has_one_output && row.category == Category::Send && row.moved_to.is_none() {
             label.choice {
                 input type="checkbox" name="subtract" checked[!page.typed("subtract").is_empty()];
                 "This payment has no change. Take the extra fee from the recipient instead of from another coin."
@@ -127,7 +131,7 @@ fn remedies(page: &Page, tx: &CoreEntry, row: &Entry) -> Markup {
         }
         div.actions {
             button.primary name="action" value=(if is_own { "bump" } else { "child" }) { "Speed up" }
-            @if row.category == Category::Send { button.danger name="action" value="cancel" { "Cancel the payment" } }
+            @if row.category == Category::Send { button.danger name="action" value="cancel" { "Cancel the " (View::of_entry(row).purpose.noun()) } }
         }
     };
     html! { div #remedies { (card("Not confirming?", page.post_to(&page.url_with(PATH, &[("txid", txid)]), "stack", fields))) } }
@@ -158,9 +162,10 @@ pub async fn draft(page: Page) -> Response {
         if method == "psbtbumpfee" && page.form.find("subtract").is_some() {
             options["original_change_index"] = json!(0);
         }
-        let psbt = page.rpc.call::<SentOrDrafted>(method, json!([txid, options])).await?.psbt.unwrap_or_default();
+        let Drafted { psbt, warnings } = page.rpc.call(method, json!([txid, options])).await?;
+        let list = RecipientList { warnings, ..RecipientList::default() };
         let back = page.url_with(PATH, &[("txid", txid)]);
-        Draft { psbt, back, replaces: replaces.map(str::to_owned), ..Draft::default() }.review(&page).await
+        Draft { psbt, back, list, replaces: replaces.map(str::to_owned), ..Draft::default() }.review(&page).await
     };
     match drafted.await {
         Ok(outcome) => page.finish(review::PATH, Ok(outcome)),

@@ -138,3 +138,12 @@ pub struct Funded {
     #[serde(deserialize_with = "btc")]
     pub fee: SignedAmount,
 }
+
+/// `psbtbumpfee`, and the same fields of `cancelpayment` and `bumpdeposit`.
+#[derive(Clone, Default, Deserialize)]
+#[cfg_attr(test, serde(default))]
+pub struct Drafted {
+    pub psbt: String,
+    #[serde(default)]
+    pub warnings: Vec<String>,
+}

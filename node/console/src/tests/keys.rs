@@ -85,3 +85,104 @@ async fn an_invitation_sets_its_fallback_key_apart() {
     let content = fixture.content("admin", "/approvals").await;
     assert!(content.contains("This key can spend: <code class=\"key\">[00/1h]tpubKEY</code>"), "{content}");
 }
+
+/// The wallet "first" was retired for "second", and that for "third". "other" has no part in it.
+async fn after_two_moves() -> Fixture {
+    let fixture = Fixture::start(Network::Regtest).await;
+    fixture.answer("listwallets", json!(["first", "other", "second", "third"]));
+    let left = json!([{"type": "retired_has_coins", "summary": "A deposit is left."}]);
+    *fixture.node.quorums.lock() =
+        json!({"first": {"successor": "second", "warning_details": left}, "second": {"successor": "third"}});
+    fixture
+}
+
+#[tokio::test]
+async fn the_console_opens_the_last_successor_and_shows_what_is_left_behind() {
+    let fixture = after_two_moves().await;
+    let content = fixture.content("admin", "/").await;
+    assert!(content.contains("/freeze?wallet=third") && content.contains("A deposit is left."), "{content}");
+    assert!(!fixture.content("admin", "/?wallet=other").await.contains("A deposit is left."));
+    fixture.answer("listwallets", json!(["first", "other"]));
+    assert!(fixture.content("admin", "/").await.contains("/freeze?wallet=other"));
+    fixture.answer("listwallets", json!(["first", "second"]));
+    assert!(fixture.content("admin", "/").await.contains("/freeze?wallet=first"));
+}
+
+#[tokio::test]
+async fn the_emergency_stop_freezes_predecessors_and_successors() {
+    let fixture = after_two_moves().await;
+    let login = fixture.log_in("admin").await;
+    fixture.answer("freezewallet", json!({"warnings": ["Carol has not confirmed.", "\"third\" can still pay."]}));
+    for wallet in ["first", "second", "third"] {
+        fixture.node.calls.lock().clear();
+        let page = fixture.submit(&login, &format!("/freeze?wallet={wallet}"), "").await.text;
+        let mut frozen = fixture.called("freezewallet");
+        frozen.sort();
+        assert_eq!(frozen, ["first", "second", "third"]);
+        assert!(page.contains("Carol has not confirmed.") && !page.contains("can still pay"), "{page}");
+    }
+}
+
+#[tokio::test]
+async fn the_fresh_key_page_proposes_the_old_fallback_and_says_when_it_is_lost() {
+    let fixture = Fixture::start(Network::Regtest).await;
+    let terms = |blocks: u32| json!({"fallback": {"keys": ["[00/1]tpubOLD"], "threshold": 1, "blocks": blocks}});
+    *fixture.node.quorums.lock() = json!({"old": terms(40), "same": terms(40), "later": terms(50), "none": {}});
+    let form = fixture.content("admin", "/move?wallet=old").await;
+    assert!(
+        ["name=\"fallback\" checked", "tpubOLD</textarea>", "value=\"40\""].iter().all(|text| form.contains(text)),
+        "{form}"
+    );
+    for (successor, text) in [("same", "are the same"), ("later", "terms differ"), ("none", "has no fallback key")] {
+        assert!(fixture.content("admin", &format!("/move?wallet=old&to={successor}")).await.contains(text), "{text}");
+    }
+}
+
+#[tokio::test]
+async fn the_history_names_a_move_on_both_sides() {
+    let fixture = Fixture::start(Network::Regtest).await;
+    for (row, direction) in [
+        (json!({"category": "send", "moved_to": "relative"}), "to"),
+        (json!({"category": "receive", "moved_from": "relative"}), "from"),
+    ] {
+        fixture.answer("listhistory", json!({"transactions": [row]}));
+        for path in ["/wallet", "/wallet/transaction"] {
+            let content = fixture.content("admin", path).await;
+            assert!(
+                [">Move", &format!("{direction} wallet <bdi>relative")].iter().all(|text| content.contains(text)),
+                "{content}"
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_warning_about_coins_links_its_transaction_and_its_next_step() {
+    let fixture = Fixture::start(Network::Regtest).await;
+    let txid = "07".repeat(32);
+    for (kind, method, step) in [("fallback_spent", "retirewallet", "/move"), ("fallback_near", "bumpfee", "/wallet")] {
+        let warning = json!({"type": kind, "summary": format!("See {txid}."), "next_step": "Act", "command": [method]});
+        fixture.answer("getquoruminfo", json!({"fallback": {}, "warning_details": [warning]}));
+        for path in ["/?wallet=w", "/fallback?wallet=w"] {
+            let content = fixture.content("admin", path).await;
+            assert!(content.contains(&format!("txid={txid}\"")), "{content}");
+            assert!(content.contains(&format!("{step}?wallet=w\">Act<")), "{content}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_draft_shows_the_warnings_and_the_unconfirmed_spends_of_its_call() {
+    let fixture = Fixture::start(Network::Regtest).await;
+    let login = fixture.log_in("admin").await;
+    for psbt in [None, Some("AA")] {
+        fixture.answer("getquoruminfo", json!({"fallback": {}}));
+        fixture.answer("renewcoins", json!({"psbt": psbt, "unconfirmed_spends": ["0a"]}));
+        assert!(fixture.submit(&login, "/fallback/renew", "rate=2").await.text.contains("txid=0a"), "{psbt:?}");
+    }
+    for (action, method) in [("cancel", "cancelpayment"), ("child", "bumpdeposit")] {
+        fixture.answer(method, json!({"psbt": "AA", "warnings": ["The key is retired."]}));
+        let review = fixture.submit(&login, "/wallet/transaction?txid=02", &format!("action={action}&rate=2")).await;
+        assert!(review.text.contains("The key is retired."), "{}", review.text);
+    }
+}

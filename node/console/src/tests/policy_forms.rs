@@ -49,3 +49,24 @@ async fn every_form_keeps_the_loosening_delay_and_the_limits_form_sets_it() {
     }
     assert!(fixture.get(&login, "/policy/limits").await.between("name=\"delay_length\"", '>').contains("\"3\""));
 }
+
+#[tokio::test]
+async fn a_wallet_with_a_fallback_key_is_offered_the_rule_for_renewals() {
+    let fixture = Fixture::start(Network::Signet).await;
+    let login = fixture.log_in("admin").await;
+    let budget = json!({"amount": 0.01, "seconds": 2_592_000});
+    let upkeep = json!({"name": "upkeep", "action": "sign", "recipients": [], "fee_budget": budget});
+    for (path, form) in [("/", "/setup/policy"), ("/policy", "/policy/template")] {
+        *fixture.node.policy.lock() = Some(Value::Null);
+        for (quorum, is_offered) in [(json!({}), false), (json!({"fallback": {}}), true)] {
+            fixture.answer("getquoruminfo", quorum);
+            assert_eq!(fixture.content("admin", path).await.contains("name=\"upkeep\""), is_offered, "{path}");
+        }
+        fixture.submit(&login, form, "upkeep=on").await;
+        assert_eq!(
+            fixture.node.policy.lock().clone().unwrap()["rules"],
+            json!([upkeep, {"name": "all", "action": "ask"}])
+        );
+    }
+    assert!(fixture.content("admin", "/policy").await.contains("pay no recipient stay within"));
+}

@@ -7,7 +7,7 @@ use maud::{Markup, html};
 use crate::markup::format::{abbreviated, btc_change, count, time};
 use crate::markup::icon::Icon;
 use crate::markup::{Tone, badge};
-use crate::page::Page;
+use crate::page::{Page, url};
 use crate::results::signed;
 use crate::results::wallet::CoreEntry;
 
@@ -18,8 +18,15 @@ pub fn counts_toward_balance(status: Status) -> bool {
     matches!(status, Status::Confirmed | Status::Unconfirmed)
 }
 
+/// The start and the end of a txid, as a link to its page.
+pub fn link(wallet: Option<&str>, txid: &str) -> Markup {
+    html! { a href=(url("/wallet/transaction", wallet, &[("txid", txid)])) { (abbreviated(txid)) } }
+}
+
 pub fn category(row: &Entry) -> (Icon, &'static str) {
     match (row.category, row.status) {
+        _ if row.moved_to.is_some() => (Icon::Send, "Move"),
+        _ if row.moved_from.is_some() => (Icon::Receive, "Move"),
         (Category::Receive, Status::Confirmed) => (Icon::Receive, "Received"),
         (Category::Receive, Status::Unconfirmed) => (Icon::Receive, "Incoming"),
         (Category::Receive, _) => (Icon::Receive, "Deposit"),
@@ -30,6 +37,11 @@ pub fn category(row: &Entry) -> (Icon, &'static str) {
         (Category::Mined, _) => (Icon::Block, "Mined"),
         (Category::Joint, _) => (Icon::Members, "Joint transaction"),
     }
+}
+
+/// For a move between the wallets of one treasury: "to" or "from", and the other wallet.
+pub fn moved(row: &Entry) -> Option<(&'static str, &str)> {
+    row.moved_to.as_deref().map(|name| ("to", name)).or(row.moved_from.as_deref().map(|name| ("from", name)))
 }
 
 /// The transaction that has confirmed in this one's place, or is about to.
@@ -90,7 +102,8 @@ fn row(page: &Page, entry: &Entry) -> Markup {
 
 fn subject(entry: &Entry) -> Markup {
     html! {
-        @if let Some(comment) = &entry.comment { bdi { (comment) } } @else if let [first, others @ ..] = entry.details.as_slice() {
+        @if let Some((direction, wallet)) = moved(entry) { (direction) " wallet " bdi { (wallet) } }
+        @else if let Some(comment) = &entry.comment { bdi { (comment) } } @else if let [first, others @ ..] = entry.details.as_slice() {
             @match first.note.as_deref().or(first.label.as_deref()).unwrap_or_default() {
                 "" => (abbreviated(first.address.as_deref().unwrap_or_default())),
                 text => bdi { (text) },

@@ -4,20 +4,18 @@ use std::collections::HashMap;
 
 use bitcoin::Amount;
 use keyless_api::approvals::Answer;
-use keyless_api::payments::{Finding, Payment, Recipient, Replaces, Unusual};
+use keyless_api::approvals::view::View;
+use keyless_api::payments::{Finding, Payment, Recipient, SingledOut, Unusual};
 use maud::{Markup, html};
 
 use super::member::{Name, person};
-use super::replacement::{self, payee};
+use super::request::{self, payee, tone};
 use crate::markup::format::{address, btc, count, relative_time};
 use crate::markup::{Tone, badge, banner};
 use crate::page::{Page, url};
 
 /// A longer note is folded, so that a payer cannot push anything off the screen with it.
 const NOTE_CHARACTERS: usize = 90;
-
-/// The record of a request lists no more recipients than this.
-pub const RECORDED_RECIPIENTS: usize = 100;
 
 pub fn sum(payments: &[Payment]) -> Amount {
     payments.iter().map(|payment| payment.output.amount).sum()
@@ -30,14 +28,16 @@ pub struct Summary<'a> {
     pub fee: Option<Amount>,
     pub fee_remark: String,
     pub note: &'a str,
-    pub replaces: Option<&'a Replaces>,
+    pub view: View<'a>,
+    /// The rejections that the view's banner refers to.
+    pub earlier_answers: Markup,
     pub unusual: &'a [Finding],
     /// The payer's own list, with its names and memos.
     pub listed: &'a [Recipient],
 }
 
-/// The gravest finding about a recipient, and the address that it was compared with.
-type Mark<'a> = (Unusual, Option<&'a str>);
+/// The gravest finding about a recipient, and its row there.
+type Mark<'a> = (&'a Finding, &'a SingledOut);
 
 impl<'a> Summary<'a> {
     /// `warnings` are the page's own, and `facts` are further entries of the description list.
@@ -48,22 +48,19 @@ impl<'a> Summary<'a> {
         let adds_news = |finding: &&Finding| {
             finding.kind != Unusual::FirstPayment
                 || marks.is_empty()
-                || marks.values().any(|(kind, _)| *kind == finding.kind)
+                || marks.values().any(|(gravest, _)| gravest.kind == finding.kind)
         };
         html! {
             div {
                 @if self.payments.is_empty() { p { "Every output returns to this wallet." } } @else { p.value.large { (btc(paid)) } }
                 @if let [payment] = self.payments {
-                    (self.recipient(payment, self.listed.first(), marks.values().next().copied().filter(|(_, known)| known.is_some())))
+                    (self.recipient(payment, self.listed.first(), marks.values().next().copied().filter(|(finding, _)| finding.kind != Unusual::FirstPayment)))
                 } @else if !self.payments.is_empty() { p.muted { "to " (count(self.payments.len(), "recipient")) } }
             }
             div.findings {
+                (request::banners(self.page, self.wallet, &self.view, &self.earlier_answers))
                 (warnings)
-                @if let Some(replaces) = self.replaces { (replacement::notice(self.wallet, replaces)) }
                 @for finding in self.unusual.iter().filter(adds_news) { (self.finding(finding)) }
-                @if paid > Amount::ZERO && self.fee.is_some_and(|fee| fee * 10 > paid) {
-                    (banner(Tone::Warn, html! { "The fee is more than a tenth of the amount." }))
-                }
             }
             dl.facts {
                 dt { "Fee" }
@@ -78,23 +75,27 @@ impl<'a> Summary<'a> {
     }
 
     fn finding(&self, finding: &Finding) -> Markup {
+        let wallet = finding.wallet.as_deref().or(self.wallet);
         let content = html! {
             (finding.message)
             @if let Some((txid, time)) = finding.txid.as_deref().zip(finding.time) {
-                " " a href=(url("/wallet/transaction", self.wallet, &[("txid", txid)])) { "Paid " (relative_time(time)) }
+                " " a href=(url("/wallet/transaction", wallet, &[("txid", txid)])) {
+                    "Paid " (relative_time(time)) @if let Some(name) = &finding.wallet { " from " bdi { (name) } }
+                }
             }
             @if let Some(other) = &finding.request {
-                " Asked by " (person(self.page, &other.coordinator, other.user.as_deref())) " " (relative_time(other.asked)) "."
+                " Asked by " (person(self.page, &other.coordinator, other.user.as_deref())) " " (relative_time(other.asked))
+                @if let Some(name) = &finding.wallet { " in " bdi { (name) } } "."
             }
         };
-        banner(describe(finding.kind).0, content)
+        banner(tone(finding.level()), content)
     }
 
     fn marks(&self) -> HashMap<&'a str, Mark<'a>> {
         let mut marks = HashMap::new();
         for finding in self.unusual {
             for recipient in &finding.recipients {
-                marks.entry(recipient.address.as_str()).or_insert((finding.kind, recipient.known_address.as_deref()));
+                marks.entry(recipient.address.as_str()).or_insert((finding, recipient));
             }
         }
         marks
@@ -119,10 +120,10 @@ impl<'a> Summary<'a> {
                         }
                     }
                 }
-                @if let Some((tone, text)) = mark.map(|(kind, _)| describe(kind)) { " " (badge(tone, text)) }
+                @if let Some((finding, _)) = mark { " " (badge(tone(finding.level()), name(finding.kind))) }
             }
             p { (payee(&payment.output)) }
-            @if let Some((_, Some(known))) = mark { p.muted { small { "The known address is" } br; (address(known)) } }
+            @if let Some((words, other)) = mark.and_then(|(_, row)| row.compared_with()) { p.muted { small { (words) } br; (address(other)) } }
             @if let Some(memo) = listed.and_then(|listed| listed.note.as_ref()) { p.muted { bdi { (memo) } } }
         }
     }
@@ -135,7 +136,7 @@ impl<'a> Summary<'a> {
             let address = payment.output.address.as_deref().unwrap_or_default();
             (payment, listed.get(address).copied(), marks.get(address).copied())
         }));
-        rows.sort_by_key(|(.., mark)| mark.map_or(u8::MAX, |(kind, _)| kind as u8));
+        rows.sort_by_key(|(.., mark)| mark.map_or(u8::MAX, |(finding, _)| finding.kind as u8));
         // A mark that every row has tells nothing.
         let are_all_new = marks.len() == rows.len();
         html! {
@@ -144,7 +145,7 @@ impl<'a> Summary<'a> {
                     thead { tr { th { "Recipient" } th.right { "Amount" } } }
                     tbody { @for (payment, listed, mark) in rows {
                         tr {
-                            td { (self.recipient(payment, listed, mark.filter(|(kind, _)| !are_all_new || *kind != Unusual::FirstPayment))) }
+                            td { (self.recipient(payment, listed, mark.filter(|(finding, _)| !are_all_new || finding.kind != Unusual::FirstPayment))) }
                             td.right { (btc(payment.output.amount)) }
                         }
                     } }
@@ -154,15 +155,17 @@ impl<'a> Summary<'a> {
     }
 }
 
-fn describe(kind: Unusual) -> (Tone, &'static str) {
+fn name(kind: Unusual) -> &'static str {
     match kind {
-        Unusual::Lookalike => (Tone::Bad, "Lookalike"),
-        Unusual::NewAddress => (Tone::Bad, "New address"),
-        Unusual::Repeated => (Tone::Warn, "Paid recently"),
-        Unusual::AlsoWaiting => (Tone::Warn, "Also waiting"),
-        Unusual::IncompleteHistory => (Tone::Warn, "Incomplete history"),
-        Unusual::FirstPayment => (Tone::Plain, "First payment"),
-        Unusual::Other => (Tone::Warn, "Unusual"),
+        Unusual::Lookalike => "Lookalike",
+        Unusual::NewAddress => "New address",
+        Unusual::Rejected => "Rejected before",
+        Unusual::RetiredKey => "Retired key",
+        Unusual::Repeated => "Paid recently",
+        Unusual::AlsoWaiting => "Also waiting",
+        Unusual::IncompleteHistory => "Incomplete history",
+        Unusual::FirstPayment => "First payment",
+        Unusual::Other => "Unusual",
     }
 }
 

@@ -1,11 +1,14 @@
 //! A wallet's quorum as this node sees it: its warnings, its links, and the sessions in progress.
 
+use bitcoin::Txid;
+use keyless_api::approvals::PaymentRequest;
+use keyless_api::approvals::view::View;
 use keyless_api::number::Decimal;
-use keyless_api::quorum::{Member, Session, Severity, Warning};
+use keyless_api::quorum::{Member, QuorumInfo, Session, Severity, Warning};
 use maud::{Markup, html};
 
 use super::member::{chip, prose};
-use super::steps;
+use super::{history, steps};
 use crate::markup::format::{capitalized, relative_time, round_trip};
 use crate::markup::{Tone, badge, banner, card, hidden, table};
 use crate::page::{Page, url};
@@ -42,12 +45,38 @@ fn remedy(warning: &Warning) -> Option<&'static str> {
     steps::place(&warning.command).map(|(path, _)| path)
 }
 
+/// The page about the coins that a warning concerns, whatever its next step is.
+fn home(warning: &Warning) -> Option<&'static str> {
+    match warning.kind.as_str() {
+        "retired_has_coins" => Some("/move"),
+        "fallback_near" | "fallback_open" | "fallback_spent" => Some("/fallback"),
+        _ => None,
+    }
+}
+
+/// A warning's summary. One about coins links the transactions that it names.
+fn summary(page: &Page, wallet: Option<&str>, warning: &Warning) -> Markup {
+    html! {
+        @for piece in warning.summary.split_inclusive([' ', ',', '.']) {
+            @let word = piece.trim_end_matches([' ', ',', '.']);
+            @if home(warning).is_some() && word.parse::<Txid>().is_ok() { (history::link(wallet, word)) (piece[word.len()..]) }
+            @else { (prose(page, piece)) }
+        }
+    }
+}
+
 fn warning_banner(page: &Page, warning: &Warning) -> Markup {
     let content = match remedy(warning).zip(warning.next_step.as_deref()) {
-        Some((path, purpose)) => html! { (prose(page, &warning.summary)) p { (steps::link(page, path, purpose)) } },
+        Some((path, purpose)) => {
+            html! { (summary(page, page.rpc.wallet.as_deref(), warning)) p { (steps::link(page, path, purpose)) } }
+        }
         None => prose(page, &warning.message),
     };
-    banner(if warning.severity == Severity::Critical { Tone::Bad } else { Tone::Warn }, content)
+    banner(tone(warning), content)
+}
+
+fn tone(warning: &Warning) -> Tone {
+    if warning.severity == Severity::Critical { Tone::Bad } else { Tone::Warn }
 }
 
 /// The wallet's warnings. The pages show the state of the backup and of the balance in place, so those are left out.
@@ -67,8 +96,20 @@ pub fn warnings_for_page(page: &Page, quorum: &Quorum) -> Markup {
 
 /// The warnings that the page at `path` deals with.
 pub fn warnings_with_remedy(page: &Page, quorum: &Quorum, path: &str) -> Markup {
-    let belongs = |warning: &&Warning| remedy(warning) == Some(path);
+    let belongs = |warning: &&Warning| remedy(warning) == Some(path) || home(warning) == Some(path);
     html! { @for warning in quorum.info.warning_details.iter().filter(belongs) { (warning_banner(page, warning)) } }
+}
+
+/// A retired wallet's warnings about its coins, for the wallet that the console opens in its place.
+pub fn retired_warnings(page: &Page, retired: &QuorumInfo) -> Markup {
+    html! {
+        @for warning in retired.warning_details.iter().filter(|warning| home(warning).is_some()) {
+            (banner(tone(warning), html! {
+                strong { "Retired wallet " bdi { (retired.wallet) } ": " } (summary(page, Some(&retired.wallet), warning))
+                p { a href=(url("/move", Some(&retired.wallet), &[])) { "Move its coins" } }
+            }))
+        }
+    }
 }
 
 pub fn retired_banner(successor: &str) -> Markup {
@@ -128,7 +169,9 @@ pub async fn sessions(page: &Page) -> Markup {
         "transaction" => !open.iter().any(|other| is_paid_by(session, other)),
         _ => true,
     };
-    let rows: Vec<Markup> = open.iter().filter(shown).map(|session| session_row(page, session)).collect();
+    let has_transactions = open.iter().any(|session| session.txid.is_some());
+    let records = if has_transactions { page.rpc.recent_requests().await } else { Vec::new() };
+    let rows: Vec<Markup> = open.iter().filter(shown).map(|session| session_row(page, session, &records)).collect();
     html! {
         @if !rows.is_empty() {
             (card("In progress", table(&["Session", "State", "Waiting for", "Started", ">Action"], html! {
@@ -138,8 +181,9 @@ pub async fn sessions(page: &Page) -> Markup {
     }
 }
 
-fn session_row(page: &Page, session: &Session) -> Markup {
+fn session_row(page: &Page, session: &Session, records: &[PaymentRequest]) -> Markup {
     let id = &session.id;
+    let record = records.iter().rfind(|record| session.txid.as_ref() == Some(&record.txid));
     let kind = match session.kind.as_str() {
         "keygeneration" => "Creating a wallet",
         "redeal" => "Changing shares",
@@ -148,6 +192,7 @@ fn session_row(page: &Page, session: &Session) -> Markup {
         "transaction" => "Signing a transaction",
         other => &capitalized(other),
     };
+    let kind = record.map_or(kind, |record| View::of_record(record).purpose.title());
     html! {
         tr id={ "session-" (id) } {
             td { strong { (kind) } }
@@ -163,7 +208,7 @@ fn session_row(page: &Page, session: &Session) -> Markup {
                 @if session.kind == "payment" {
                     a.button.small href=(page.url_with("/send/status", &[("id", id)])) { "View" }
                 } @else if page.rpc.is_administrator() || matches!(session.kind.as_str(), "transaction" | "message") {
-                    (page.post("/sessions/abort", "", html! { (hidden("id", id)) button.small { "Abort" } }))
+                    (page.post("/sessions/abort", "", html! { (hidden("id", id)) button.small { "Abort the session" } }))
                 }
             }
         }

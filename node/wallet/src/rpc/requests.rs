@@ -1,7 +1,9 @@
 //! The records of requests as RPC results: the replicated record, completed by this member's ledger.
 
-use bitcoin::Amount;
+use std::collections::BTreeSet;
+
 use bitcoin::hex::DisplayHex;
+use bitcoin::{Amount, Txid};
 use keyless_cosigner::lifecycle::{Event, State};
 use keyless_cosigner::protocol::requests::record::{self, GivenAnswer, Record};
 use keyless_cosigner::protocol::requests::rejections::{self, Invoice, Rejection, Subject};
@@ -12,6 +14,9 @@ use keyless_cosigner::{EpochState, peer_name};
 use keyless_rpc::wallet::backend::{
     ApprovalContext, ApprovalKind, EarlierAnswer, Payment, PaymentRecord, RequestAnswer, RequestCourse, RequestState,
 };
+use tss_wallet::text::escape_controls;
+use tss_wallet::wallet::ledger::Ledger;
+use tss_wallet::wallet::record::TxRecord;
 
 use crate::ledger::SharedLedger;
 use crate::payments::versions;
@@ -45,16 +50,48 @@ pub(crate) fn payment_record(ledger: &SharedLedger, keys: &Keys, all: &[Record],
     record.state = event.into_iter().fold(record.state, State::after);
     let history =
         if let State::Ended(Ending::Paid(txid)) = record.state { versions::history(&wallet, txid) } else { None };
+    let originals = originals(wallet.ledger(), &record, txid);
     drop(wallet);
+    let frozen_by = frozen_by(share_state).filter(|_| !matches!(record.state, State::Ended(_)));
     let obstacle = obstacles::of_record(keys, &record);
     let mut listed = PaymentRecord::from(request_course(share_state, record));
-    listed.obstacle = obstacle;
+    (listed.obstacle, listed.originals, listed.frozen_by) = (obstacle, originals, frozen_by);
     listed.comment = all[position].comment(share_state);
     listed.earlier_answers = earlier.into_iter().map(earlier_answer).collect();
     if let Some((outcome, versions)) = history {
         (listed.outcome, listed.versions) = (Some(outcome), versions);
     }
     listed
+}
+
+/// The wallet transactions that a request's transaction would replace now or, once the request has ended, that it
+/// was to replace.
+fn originals(ledger: &Ledger, record: &Record, txid: Txid) -> Vec<Txid> {
+    let own = versions::signed(ledger, txid, &record.inputs);
+    let is_earlier = |other: &TxRecord| match (&record.state, own) {
+        (State::Ended(Ending::Paid(_)), Some(own)) => other.order < own.order,
+        _ => other.time_received <= record.asked,
+    };
+    let was_superseded = |rival: &TxRecord| {
+        let later = ledger.conflicts(rival);
+        later.iter().filter_map(|txid| ledger.get(txid)).any(|other| other.order > rival.order && is_earlier(other))
+    };
+    let is_original = |rival: &&TxRecord| match record.state {
+        _ if own.is_some_and(|own| own.txid == rival.txid) => false,
+        State::Ended(_) => !rival.is_abandoned() && is_earlier(rival) && !was_superseded(rival),
+        _ => rival.is_live(),
+    };
+    let rivals = record.inputs.iter().flat_map(|coin| ledger.spenders(*coin));
+    Vec::from_iter(BTreeSet::from_iter(rivals.filter(is_original).map(|rival| rival.txid)))
+}
+
+/// Who has frozen the wallet on this member, and why. `None` if it is not frozen.
+fn frozen_by(share_state: &EpochState) -> Option<String> {
+    let record = share_state.freezes().record();
+    let authors = record
+        .in_force()
+        .map(|(author, freeze)| format!("{} (\"{}\")", peer_name(author), escape_controls(&freeze.reason)));
+    record.is_frozen().then(|| Vec::from_iter(authors).join(" and "))
 }
 
 /// Notes that the current user is shown a request with its rejections.
@@ -64,8 +101,15 @@ pub(crate) fn note_shown(Keys { quorum, share_state }: &Keys, request: &[u8; 32]
     share_state.enforcer().note_listed(request, user, rejections);
 }
 
-/// What the record tells the approver of a request.
-pub(crate) fn approval_context(keys: &Keys, request: &[u8; 32], now: u64) -> Option<ApprovalContext> {
+/// What this member's state tells the approver of a request of any kind.
+pub(crate) fn approval_context(keys: &Keys, request: &[u8; 32], now: u64) -> ApprovalContext {
+    let mut context = payment_context(keys, request, now).unwrap_or_default();
+    context.frozen_by = frozen_by(&keys.share_state);
+    context
+}
+
+/// What a payment's record tells its approver.
+fn payment_context(keys: &Keys, request: &[u8; 32], now: u64) -> Option<ApprovalContext> {
     let (cosigner, share_state, question) = local_cosigners(keys).into_iter().find_map(|(cosigner, share_state)| {
         let (question, _) = share_state.enforcer().approval(request)?;
         Some((cosigner, share_state, question))

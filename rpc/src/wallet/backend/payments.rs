@@ -68,13 +68,26 @@ pub struct PaymentRecord {
     pub outcome: Option<PaymentOutcome>,
     /// Oldest first.
     pub versions: Vec<PaymentVersion>,
+    /// The wallet transactions that the request was to replace.
+    pub originals: Vec<Txid>,
+    /// While the request is open: who has frozen the wallet on this member, and why.
+    pub frozen_by: Option<String>,
     #[doc(hidden)]
     pub obstacle: Option<Obstacle>,
 }
 
 impl From<RequestCourse> for PaymentRecord {
     fn from(course: RequestCourse) -> Self {
-        Self { course, comment: None, earlier_answers: Vec::new(), outcome: None, versions: Vec::new(), obstacle: None }
+        Self {
+            course,
+            comment: None,
+            earlier_answers: Vec::new(),
+            outcome: None,
+            versions: Vec::new(),
+            originals: Vec::new(),
+            frozen_by: None,
+            obstacle: None,
+        }
     }
 }
 
@@ -84,6 +97,8 @@ impl From<RequestCourse> for PaymentRecord {
 pub struct ApprovalContext {
     /// The transaction overlaps a payment, but does not conflict with every version of it.
     pub may_pay_twice: bool,
+    /// Who has frozen the wallet on this member, and why.
+    pub frozen_by: Option<String>,
     /// The payer, as the asking member reports it.
     pub user: Option<String>,
     /// The payer's note.

@@ -4,11 +4,12 @@ use std::cell::OnceCell;
 use std::collections::{BTreeSet, HashSet};
 use std::ops::{ControlFlow, Range};
 
-use bitcoin::{Network, ScriptBuf, TxOut, Txid};
-use keyless_api::books::{Detail, Entry, History, Version};
+use bitcoin::{Network, OutPoint, ScriptBuf, TxOut, Txid};
+use keyless_api::books::{Category, Detail, Entry, History, Version};
 use keyless_api::named;
 
 use super::dates;
+use super::moves::Moves;
 use super::paging::{Paging, one_of};
 use super::search::Word;
 use super::summary::{self, CATEGORIES, Flow, STATUSES, Summary};
@@ -120,7 +121,7 @@ pub(super) async fn listhistory(ctx: Ctx, args: Args) -> Result<History> {
     let only = params::optional(options, "txid", params::txid_of)?;
     let (category, status) = (one_of(options, "category", CATEGORIES)?, one_of(options, "status", STATUSES)?);
     let times = dates::range(options.member("from").as_str(), options.member("to").as_str())?;
-    select::query(wallet.as_ref(), |ledger| {
+    let (rows, more) = select::query(wallet.as_ref(), |ledger| {
         let filter = Filter {
             words: Sought::all(ledger, Word::all(options, network)),
             category,
@@ -138,7 +139,10 @@ pub(super) async fn listhistory(ctx: Ctx, args: Args) -> Result<History> {
             if skip > 0 {
                 skip -= 1;
             } else if rows.len() < count {
-                rows.extend(Summary::of(ledger, outline.txid).map(|summary| row(ledger, summary, is_grouped, network)));
+                rows.extend(
+                    Summary::of(ledger, outline.txid)
+                        .map(|summary| (outline.txid, row(ledger, summary, is_grouped, network))),
+                );
             } else {
                 more = true;
                 return ControlFlow::Break(());
@@ -149,8 +153,19 @@ pub(super) async fn listhistory(ctx: Ctx, args: Args) -> Result<History> {
             Some(txid) => _ = ledger.transaction(&txid, false).map(|found| take(found.outline(txid))),
             None => ledger.outlines(&mut take),
         }
-        History { transactions: rows, more }
-    })
+        (rows, more)
+    })?;
+    let moves = Moves::among(&ctx, wallet.as_ref(), &rows.iter().map(|(txid, _)| *txid).collect()).await?;
+    Ok(History { transactions: rows.into_iter().map(|(txid, row)| with_move(&moves, txid, row)).collect(), more })
+}
+
+/// A payment that also has other recipients is no move.
+fn with_move(moves: &Moves, txid: Txid, row: Entry) -> Entry {
+    let mut recipients = row.details.iter().map(|detail| moves.recipient(OutPoint { txid, vout: detail.vout? }));
+    let first = recipients.next().flatten();
+    let moved_to = first.filter(|_| row.category == Category::Send && recipients.all(|other| other == first)).cloned();
+    let moved_from = moves.sender(txid).filter(|_| row.category == Category::Receive).cloned();
+    Entry { moved_to, moved_from, ..row }
 }
 
 /// A transaction and its rivals, oldest first.
@@ -185,6 +200,8 @@ fn row(ledger: &dyn Ledger, summary: Summary, is_grouped: bool, network: Network
         vsize: summary.tx.tx.vsize(),
         details: flows.collect(),
         comment: notes.comment(),
+        moved_to: None,
+        moved_from: None,
         replaces_txid: summary.replaces.map(|txid| txid.to_string()),
         replaced_by_txid: summary.replaced_by.map(|txid| txid.to_string()),
         versions: versions.unwrap_or_default(),

@@ -1,6 +1,7 @@
 //! The recent requests of all members: who asked, who answered what, and how each ended.
 
-use keyless_api::approvals::{ChangeRequest, ObstacleType, PaymentRequest};
+use keyless_api::approvals::view::{Purpose, View};
+use keyless_api::approvals::{ChangeRequest, ObstacleType, PaymentRequest, RECORDED_RECIPIENTS};
 use keyless_api::payments::Effect;
 use maud::{Markup, html};
 use serde_json::json;
@@ -9,7 +10,8 @@ use crate::markup::format::{abbreviated, address, btc, capitalized, count, relat
 use crate::markup::{self, Tone, badge, card};
 use crate::page::{Page, url};
 use crate::view::member::{chip, person, prose};
-use crate::view::payment::{RECORDED_RECIPIENTS, answers, note, sum};
+use crate::view::payment::{answers, note, sum};
+use crate::view::request::replaced;
 use crate::view::steps;
 
 /// How many requests of each kind are shown.
@@ -61,9 +63,13 @@ pub fn table(page: &Page, requests: &[Row]) -> Markup {
 }
 
 fn subject(request: &PaymentRequest) -> Markup {
+    let View { purpose, replaces, .. } = View::of_record(request);
     html! {
+        @if purpose != Purpose::Payment { p { strong { (purpose.title()) } } }
         @match request.payments.as_slice() {
-            [] => { "Payment back to this wallet" },
+            // Its amounts would read as a second payment.
+            _ if purpose == Purpose::FeeBump => {},
+            [] => {},
             [payment] => {
                 (btc(payment.output.amount))
                 @if let Some(text) = payment.output.address.as_deref() { p { "to " (address(text)) } }
@@ -73,6 +79,7 @@ fn subject(request: &PaymentRequest) -> Markup {
                 @if is_cut { "At least " } (btc(sum(payments))) " to " (count(payments.len(), "recipient")) @if is_cut { " or more" }
             },
         }
+        @if let Some(replaces) = replaces { p { (replaced(Some(&request.wallet), replaces)) } }
         @if let Some(comment) = &request.comment { div.muted { (note(comment)) } }
     }
 }
@@ -81,7 +88,9 @@ fn state(page: &Page, request: &PaymentRequest) -> Markup {
     let stands = |status: &str| matches!(status, "pending" | "confirmed");
     let state = request.outcome.as_deref().filter(|outcome| !stands(outcome)).unwrap_or(&request.state);
     let current = request.versions.iter().flatten().rfind(|version| stands(&version.status));
+    let view = View::of_record(request);
     let state = match current {
+        _ if request.state == "paid" && view.replaces.is_some_and(|replaces| replaces.confirmed) => "too late",
         Some(version) if matches!(state, "paid" | "replaced" | "conflicted") && version.status == "pending" => {
             if version.effect == Effect::Cancellation && !request.payments.is_empty() {
                 "cancelling"
@@ -93,18 +102,19 @@ fn state(page: &Page, request: &PaymentRequest) -> Markup {
         }
         _ => state,
     };
-    // A cancellation has its payment's note, beside which "Paid" would mislead.
-    let words = if request.payments.is_empty() { state.replace("paid", "done") } else { state.to_owned() };
+    // A fee bump or a cancellation has its payment's note, beside which "Paid" would mislead.
+    let words = if view.purpose.is_new_payment() { state.to_owned() } else { state.replace("paid", "done") };
     let tone = match state {
         "paid" | "signed" | "done" => Tone::Good,
         "waiting" | "partially_signed" | "cancelling" | "being replaced" | "paid, unconfirmed" => Tone::Warn,
-        "expired" | "aborted" | "cancelled" | "replaced" | "abandoned" => Tone::Plain,
+        "expired" | "aborted" | "cancelled" | "replaced" | "abandoned" | "too late" => Tone::Plain,
         _ => Tone::Bad,
     };
     // The answers of a rejected payment already say why.
     let reason = request.reason.as_deref().filter(|_| state != "rejected" || request.answers.is_empty());
     html! {
         (badge(tone, &capitalized(&words.replace('_', " "))))
+        @if view.is_stopped() { " " (badge(Tone::Bad, "Frozen")) }
         @if let Some(txid) = current.map(|version| &version.txid).filter(|txid| request.txid != **txid) {
             @let link = url("/wallet/transaction", Some(&request.wallet), &[("txid", txid)]);
             p.muted { "by " a href=(link) { (abbreviated(txid)) } }

@@ -41,6 +41,7 @@ pub fn usage(limits: &[LimitUse]) -> Markup {
             div {
                 p {
                     strong { @match limit.rule.as_deref() { Some(rule) => { "Rule “" bdi { (rule) } "”" }, None => "Total" } }
+                    @if limit.fee_budget { ", fee budget" }
                     ": " (describe(&Limit { amount: most, seconds: limit.seconds })) " " @if is_used_up { (badge(Tone::Warn, "Used up")) }
                 }
                 (progress("Part of the limit that is used", if is_used_up { 1.0 } else { used.to_btc() / most.to_btc() }))
@@ -52,7 +53,10 @@ pub fn usage(limits: &[LimitUse]) -> Markup {
         @if !limits.is_empty() {
             div #usage { (card("Use of the limits", html! {
                 @for limit in limits { (bar(limit)) }
-                p.muted { "Each counts all that this node has signed in its time, under any rule and with fees." }
+                p.muted {
+                    "A limit counts all that this node has signed in its time, under any rule and with fees."
+                    @if limits.iter().any(|limit| limit.fee_budget) { " A fee budget counts only the fees of transactions that pay no recipient." }
+                }
             })) }
         }
     }

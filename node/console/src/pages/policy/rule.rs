@@ -27,7 +27,10 @@ pub fn lists_nobody(rule: &Rule) -> bool {
 
 /// Whether a rule has no condition, so that no later rule is ever tried.
 pub fn matches_everything(rule: &Rule) -> bool {
-    matches!(rule, Rule { max_amount: None, limit: None, recipients: None, hours: None, coordinators: None, .. })
+    matches!(
+        rule,
+        Rule { max_amount: None, limit: None, fee_budget: None, recipients: None, hours: None, coordinators: None, .. }
+    )
 }
 
 /// The place of the rule that the URL names. Without a name the rule is new.
@@ -52,6 +55,7 @@ fn initial(rule: &Rule, place: usize) -> Initial {
     values.set("action", &rule.action);
     values.set_amount("max_amount", rule.max_amount);
     rule.limit.iter().for_each(|limit| values.set_limit("limit", limit));
+    rule.fee_budget.iter().for_each(|budget| values.set_limit("fee_budget", budget));
     values.set("recipients", rule.recipients.as_deref().unwrap_or_default().join("\n"));
     if lists_nobody(rule) {
         values.set("nobody", "on");
@@ -134,7 +138,11 @@ fn conditions(page: &Page, quorum: &Quorum, values: &Form) -> Markup {
         }
         label.choice {
             input type="checkbox" name="nobody" checked[values.find("nobody").is_some()];
-            "No recipient: only transactions that pay nothing but change, such as consolidations"
+            "No recipient: only transactions that pay nothing but change, such as renewals"
+        }
+        fieldset {
+            legend { "With “Sign” and “No recipient”: while the fees of such transactions stay within a budget" }
+            (limit_fields(values, "fee_budget"))
         }
         div.pair {
             label { "From (UTC)" input type="time" name="from" value=(values.get("from")); }
@@ -180,6 +188,7 @@ fn read(form: &Form) -> CallResult<Value> {
         ("action", json!(form.get("action"))),
         ("max_amount", json!(fields::amount(form, "max_amount")?)),
         ("limit", json!(fields::limit(form, "limit")?)),
+        ("fee_budget", json!(fields::limit(form, "fee_budget")?)),
         ("recipients", recipients),
         ("hours", json!(hours)),
         ("coordinators", list(form.all("coordinators").collect())),
@@ -218,7 +227,8 @@ mod tests {
             "name": "a & b", "action": "sign", "max_amount": "0.00000001", "limit": {"amount": "2", "seconds": 5_400},
             "recipients": ["address", "wpkh(key/*)#sum"], "hours": "22:00-24:00", "coordinators": ["A"], "approvals": ["B", "C"],
         });
-        let only_change = json!({"name": "own", "action": "sign", "recipients": []});
+        let only_change =
+            json!({"name": "own", "action": "sign", "recipients": [], "fee_budget": {"amount": "2", "seconds": 60}});
         for rule in [full, only_change, json!({"name": "rest", "action": "refuse"})] {
             // The node takes amounts as strings, and reports them as numbers.
             let reported = rule.to_string().replace("\"0.00000001\"", "0.00000001").replace("\"2\"", "2");

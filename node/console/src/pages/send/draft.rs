@@ -22,6 +22,8 @@ pub struct Draft {
     pub list: RecipientList,
     /// The transaction that the payer chose to replace.
     pub replaces: Option<String>,
+    /// For a renewal or a move: the earlier transactions that spend due coins and are not confirmed.
+    pub unconfirmed_spends: Vec<String>,
 }
 
 #[derive(Default)]

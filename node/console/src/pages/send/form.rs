@@ -243,5 +243,5 @@ async fn fund(page: &Page) -> CallResult<Outcome> {
     // Most other wallets read only version 0 of PSBT.
     let params = json!([inputs, outputs, height, options, true, 2, 0]);
     let psbt = page.rpc.call::<Funded>("walletcreatefundedpsbt", params).await?.psbt;
-    Draft { psbt, back: page.url(&page.path), list, replaces: None }.review(page).await
+    Draft { psbt, back: page.url(&page.path), list, ..Draft::default() }.review(page).await
 }

@@ -7,13 +7,14 @@ use std::sync::Arc;
 
 use axum::response::Response;
 use base64::Engine as _;
+use keyless_api::approvals::view::View;
 use keyless_api::payments::{Recipient, Review, Started};
-use keyless_api::quorum::Session;
-
+use keyless_api::quorum::{QuorumInfo, Session};
 use maud::{Markup, html};
 use serde_json::json;
 
 use super::draft::{Draft, Reviewed};
+use super::sweep;
 use crate::form::Form;
 use crate::markup::format::{abbreviated, btc, grouped, time};
 use crate::markup::{Tone, banner, card, copyable, hidden, table};
@@ -21,9 +22,10 @@ use crate::node::{CallError, CallResult};
 use crate::outcome::Outcome;
 use crate::page::{self, Page, download};
 use crate::pages::policy::decision;
+use crate::quorum::is_frozen;
 use crate::view::layout;
 use crate::view::payment::Summary;
-use crate::view::replacement::{self, payee};
+use crate::view::request::payee;
 
 pub const PATH: &str = "/send/review";
 /// Lock times from here on are Unix times, not heights.
@@ -53,6 +55,8 @@ async fn content(page: &Page) -> CallResult<Markup> {
     let current = fresh.as_ref().unwrap_or(review);
     let rate = (review.vsize > 0).then(|| format!("{:.1} sat/vB", review.fee.to_sat() as f64 / review.vsize as f64));
     let estimated = kept.by_address.as_ref().map(|_| "estimated".to_owned());
+    let mut view = View::of_review(review);
+    view.is_frozen = page.rpc.get::<QuorumInfo>("getquoruminfo").await.is_ok_and(|info| is_frozen(&info));
     let summary = Summary {
         page,
         wallet: page.rpc.wallet.as_deref(),
@@ -60,25 +64,28 @@ async fn content(page: &Page) -> CallResult<Markup> {
         fee: Some(review.fee),
         fee_remark: Vec::from_iter(rate.into_iter().chain(estimated)).join(", "),
         note: page.outcome.fields.get("comment"),
-        replaces: review.replaces.as_ref(),
+        view,
+        earlier_answers: html! {},
         unusual: &current.unusual,
         listed: &draft.list.recipients,
     };
     let session = kept.session.lock().await.clone();
-    let warnings = html! { (held_coins(page, current, session.as_deref())) (warnings(kept, current)) };
+    let warnings = html! { (held_coins(page, current, session.as_deref())) (warnings(kept, current)) (sweep::unconfirmed(page, &draft.unconfirmed_spends)) };
     Ok(html! {
         div #review .narrow.stack {
-            (card(replacement::title(summary.replaces), html! {
+            (card(view.purpose.title(), html! {
                 (summary.head(warnings, html! {}))
-                @if let Some(policy) = &kept.policy { (decision(page, policy)) }
-                @if kept.can_ask_others {
+                @if let Some(policy) = kept.policy.as_ref().filter(|_| !view.is_frozen) { (decision(page, policy)) }
+                @if kept.can_ask_others && !view.is_frozen {
                     p { "The other members can sign without this node, if their operators approve and their policies allow it." }
                 }
                 (page.post("/send/confirm", "actions", html! {
                     (hidden("draft", id))
-                    @if kept.can_ask_others {
+                    @if view.is_frozen {
+                        a.button href=(page.url("/")) { "See the freeze" }
+                    } @else if kept.can_ask_others {
                         button.primary name="ask_others" value="yes" { "Ask the other members" }
-                    } @else { button.primary { "Sign and send" } }
+                    } @else { button.primary { (view.purpose.send_label()) } }
                     a.button href={ (draft.back) "&outcome=" (id) } { "Edit" }
                 }))
                 (summary.recipients())
@@ -105,7 +112,8 @@ fn held_coins(page: &Page, review: &Review, session: Option<&str>) -> Markup {
 }
 
 fn warnings(Reviewed { draft, height, .. }: &Reviewed, review: &Review) -> Markup {
-    let (lock_time, remarks) = (review.locktime, [draft.list.warnings.as_slice(), &draft.list.skipped].concat());
+    let (lock_time, mut remarks) = (review.locktime, [draft.list.warnings.as_slice(), &draft.list.skipped].concat());
+    remarks.retain(|remark| review.unusual.iter().all(|finding| finding.message != *remark));
     html! {
         @if review.sent.is_some() { (banner(Tone::Plain, html! { "This transaction has already been sent." })) }
         @if review.inputs.iter().any(|coin| coin.locked) {

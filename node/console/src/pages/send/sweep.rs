@@ -7,22 +7,29 @@ use serde_json::json;
 
 use super::draft::Draft;
 use super::review;
-use crate::markup::Tone;
 use crate::markup::format::count;
+use crate::markup::{Tone, banner};
 use crate::node::CallResult;
 use crate::outcome::Outcome;
 use crate::page::Page;
-use crate::view::fee;
+use crate::view::{fee, history};
 
 pub fn fields(page: &Page) -> Markup {
     html! {
+        @if let Some(txids) = page.outcome.shown::<Vec<String>>() { (unconfirmed(page, txids)) }
         label {
             "Most coins in one transaction"
-            input name="inputs" type="number" min="1" value=(page.typed_or("inputs", "100")) required;
+            input name="inputs" type="number" min="1" value=(page.typed("inputs")) placeholder="Up to 100, as the policy allows";
             small { "The oldest go first. Anyone can see that coins spent together have one owner." }
         }
         (fee::fields(page, "6"))
     }
+}
+
+/// Links to the `unconfirmed_spends` of a result.
+pub fn unconfirmed(page: &Page, txids: &[String]) -> Markup {
+    let links = html! { @for txid in txids { " " (history::link(page.rpc.wallet.as_deref(), txid)) } };
+    html! { @if !txids.is_empty() { (banner(Tone::Warn, html! { "To speed up an unconfirmed transaction, open it:" (links) })) } }
 }
 
 /// The node itself warns of locked coins.
@@ -39,7 +46,9 @@ fn left_behind(sweep: &Sweep) -> Vec<String> {
 async fn draft(page: &Page, method: &str, path: &str) -> CallResult<Response> {
     let mut options = fee::options(&page.form)?;
     options["psbt"] = json!(true);
-    options["max_inputs"] = json!(page.form.number_of("inputs", "coins")?);
+    if !page.form.get("inputs").is_empty() {
+        options["max_inputs"] = json!(page.form.number_of("inputs", "coins")?);
+    }
     if page.form.find("within").is_some() {
         options["within"] = json!(page.form.number_of("within", "blocks left")?);
     }
@@ -49,10 +58,13 @@ async fn draft(page: &Page, method: &str, path: &str) -> CallResult<Response> {
     let Some(psbt) = sweep.psbt else {
         let mut notices = vec![(Tone::Plain, "There is no coin to take now.".to_owned())];
         notices.extend(warnings.into_iter().map(|text| (Tone::Warn, text)));
-        return Ok(page.finish(path, Ok(Outcome { notices, ..page.retyped() })));
+        return Ok(page.finish(path, Ok(Outcome { notices, ..page.retyped() }.showing(sweep.unconfirmed_spends))));
     };
     let list = RecipientList { warnings, ..RecipientList::default() };
-    let outcome = Draft { psbt, back: page.url(path), list, replaces: None }.review(page).await?;
+    let outcome =
+        Draft { psbt, back: page.url(path), list, replaces: None, unconfirmed_spends: sweep.unconfirmed_spends }
+            .review(page)
+            .await?;
     Ok(page.finish(review::PATH, Ok(outcome)))
 }
 

@@ -1,6 +1,7 @@
 //! The form that creates a wallet: its name, its members and any fallback key.
 
 use keyless_api::members::Cosigner;
+use keyless_api::quorum::Fallback;
 use maud::{Markup, html};
 use serde_json::{Value, json};
 
@@ -19,12 +20,12 @@ pub struct Roster<'a> {
     pub threshold: usize,
 }
 
-/// Without a roster, the node runs all members itself.
-pub fn form(page: &Page, path: &str, roster: Option<&Roster<'_>>) -> Markup {
+/// Without a roster, the node runs all members itself. A predecessor's `fallback` is proposed for the new wallet.
+pub fn form(page: &Page, path: &str, roster: Option<&Roster<'_>>, fallback: Option<&Fallback>) -> Markup {
     let fields = html! {
         label { "Wallet name" input name="name" value=(page.typed("name")) required; }
         @if let Some(roster) = roster { (member_fields(page, roster)) }
-        (fallback_fields(page))
+        (fallback_fields(page, fallback))
         button.primary { "Create wallet" }
     };
     page.post(path, "stack", fields)
@@ -61,10 +62,19 @@ fn member_fields(page: &Page, roster: &Roster<'_>) -> Markup {
 }
 
 /// A checkbox reveals the fields. Opening a `details` would change the form, and a live update would then replace it.
-fn fallback_fields(page: &Page) -> Markup {
+fn fallback_fields(page: &Page, old: Option<&Fallback>) -> Markup {
+    let is_retyped = page.outcome.fields.find("name").is_some();
+    let [ticked, keys, blocks, threshold] = match old.filter(|_| !is_retyped) {
+        Some(old) => ["on".to_owned(), old.keys.join("\n"), old.blocks.to_string(), old.threshold.to_string()],
+        None => ["fallback", "fallback_keys", "fallback_blocks", "fallback_threshold"]
+            .map(|name| page.typed(name).to_owned()),
+    };
     html! {
+        @if old.is_some() {
+            p { "The old wallet's fallback terms are filled in below. Change them if that key may have leaked. Without the tick, the new wallet has no fallback key." }
+        }
         label.choice.reveals {
-            input type="checkbox" name="fallback" checked[!page.typed("fallback").is_empty()];
+            input type="checkbox" name="fallback" checked[!ticked.is_empty()];
             "Add a fallback key, which recovers the coins if the quorum is lost"
         }
         div.stack {
@@ -75,17 +85,17 @@ fn fallback_fields(page: &Page) -> Markup {
             label {
                 "Public keys"
                 small { "One on each line, as [fingerprint/path]xpub. Never enter a private key." }
-                textarea.mono name="fallback_keys" rows="3" spellcheck="false" autocapitalize="none" { (page.typed("fallback_keys")) }
+                textarea.mono name="fallback_keys" rows="3" spellcheck="false" autocapitalize="none" { (keys) }
             }
             div.pair {
                 label {
                     "Delay in blocks"
-                    input name="fallback_blocks" inputmode="numeric" value=(page.typed("fallback_blocks"));
+                    input name="fallback_blocks" inputmode="numeric" value=(blocks);
                     small { "52560 is about a year, and 65535 the most." }
                 }
                 label {
                     "Keys that must sign"
-                    input name="fallback_threshold" inputmode="numeric" value=(page.typed("fallback_threshold"));
+                    input name="fallback_threshold" inputmode="numeric" value=(threshold);
                     small { "Needed with several keys." }
                 }
             }
