@@ -73,6 +73,7 @@ pub(crate) mod psbt;
 mod quorum;
 mod received;
 mod recipients;
+mod relatives;
 mod replacements;
 mod replacing;
 mod rescan;

@@ -7,18 +7,23 @@
 
 mod approvals;
 mod book;
+mod extensions;
 mod full;
 mod loosening;
+mod miss;
 mod recipient;
 mod restrictions;
 mod rule;
+mod text;
 
 use bitcoin::{Amount, Network, OutPoint, ScriptBuf, Txid};
 use serde::{Deserialize, Serialize};
 
 pub use approvals::ApprovalRules;
 pub use book::{Reservation, SpendBook};
+pub use extensions::{ExtensionError, Extensions};
 pub use full::FullPolicy;
+pub use miss::ClosestRule;
 pub use recipient::{DestinationError, Recipient};
 pub use restrictions::{CrossScheme, Restrictions};
 pub use rule::{Action, Conditions, Destination, Hours, Rule};
@@ -196,7 +201,8 @@ pub enum Denial {
     NotCurrent,
     #[error("no rule of its policy allows this; to allow it, add a matching rule to rules")]
     NoRule,
-    #[error("its policy refuses this by the rule \"{0}\"; to allow it, change that rule in rules")]
+    /// The name of the rule that refuses, or the text of a [`ClosestRule`].
+    #[error("{}", miss::rule_text(.0))]
     Rule(String),
     #[error("its operator rejected this{}", if .0.is_empty() { String::new() } else { format!(": {}", .0) })]
     Rejected(String),
@@ -353,28 +359,38 @@ impl Policy {
 
     /// How long the book must remember, in seconds; none if it need not.
     pub fn memory_seconds(&self) -> Option<u64> {
-        let longest = self.all_limits().map(|limit| limit.window_seconds).max();
+        self.memory_with(&Extensions::NONE)
+    }
+
+    fn memory_with(&self, extensions: &Extensions) -> Option<u64> {
+        let longest = self.all_limits().chain(extensions.fee_budgets.values()).map(|limit| limit.window_seconds).max();
         if self.resign { longest } else { Some(MAX_WINDOW_SECONDS) }
     }
 
     /// The verdict on a request, given what was signed before.
     pub fn judge(&self, facts: &Facts, book: &SpendBook) -> Verdict {
-        if let Err(denial) = self.guard(facts, book) {
+        self.judge_with(&Extensions::NONE, facts, book)
+    }
+
+    fn judge_with(&self, extensions: &Extensions, facts: &Facts, book: &SpendBook) -> Verdict {
+        let remembers = self.memory_with(extensions).is_some();
+        if let Err(denial) = self.guard(facts, book, remembers) {
             return Verdict::Refuse(denial);
         }
+        let doubt = || remembers.then(|| self.doubt(facts, book)).flatten();
         // A rule that asks about a recipient is not escaped by paying somebody else too, nor does it allow that.
         let mut asks = None;
         for rule in &self.rules {
-            match rule.fits(facts, book) {
-                Ok(Fit::No) => {}
-                Ok(Fit::InPart) => asks = asks.or(Some(rule)),
+            match rule.fits(extensions, facts, book) {
+                Ok(Fit::No(_)) => {}
+                Ok(Fit::InPart(_)) => asks = asks.or(Some(rule)),
                 Err(what) => return Verdict::Refuse(Denial::Missing { what: what.to_owned() }),
                 Ok(Fit::Whole) => {
                     let rule = asks.filter(|_| rule.action == Action::Sign).unwrap_or(rule);
                     return match rule.action {
                         Action::Refuse => Verdict::Refuse(Denial::Rule(rule.name.clone())),
-                        Action::Ask => Verdict::Ask { rule: rule.name.clone(), why: self.doubt(facts, book) },
-                        Action::Sign => match self.doubt(facts, book) {
+                        Action::Ask => Verdict::Ask { rule: rule.name.clone(), why: doubt() },
+                        Action::Sign => match doubt() {
                             None => Verdict::Sign { rule: rule.name.clone() },
                             why => Verdict::Ask { rule: rule.name.clone(), why },
                         },
@@ -385,7 +401,7 @@ impl Policy {
         Verdict::Refuse(Denial::NoRule)
     }
 
-    fn guard(&self, facts: &Facts, book: &SpendBook) -> Result<(), Denial> {
+    fn guard(&self, facts: &Facts, book: &SpendBook, remembers: bool) -> Result<(), Denial> {
         if let Some(oldest) = self.max_tip_age_seconds
             && facts.tip_age_seconds.is_none_or(|age| age > oldest)
         {
@@ -411,7 +427,7 @@ impl Policy {
         self.guard_fees(spend)?;
         let missing = |what: &str| Denial::Missing { what: what.to_owned() };
         // What could not be remembered would not count next time.
-        if self.memory_seconds().is_some() {
+        if remembers {
             Reservation::of_spend(facts, spend).map_err(missing)?;
         }
         for limit in &self.limits {
@@ -428,7 +444,6 @@ impl Policy {
     /// never spends them would take them from everyone.
     fn doubt(&self, facts: &Facts, book: &SpendBook) -> Option<Denial> {
         let Subject::Transaction(spend) = &facts.subject else { return None };
-        self.memory_seconds()?;
         if let Some(coin) = self.signed_for_others(facts, book) {
             return Some(Denial::Resign(coin.to_string()));
         }

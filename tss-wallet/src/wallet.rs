@@ -17,6 +17,7 @@
 //! | [`feed`] | what the node tells: blocks, mempool, reorganisations, rescans |
 //! | [`gaps`] | what has not been scanned |
 //! | [`notices`] | what `-walletnotify` and webhooks have yet to be told |
+//! | [`fallback_spends`] | where a fallback key has spent coins |
 //! | [`addresses`] | handing out addresses, labels |
 //! | [`balance`], [`coins`], [`history`], [`funding`] | questions about money |
 //! | [`groupings`] | which addresses the history shows to have one owner |
@@ -42,6 +43,7 @@ pub mod coverage;
 pub mod descriptors;
 pub mod engine;
 pub mod export;
+pub mod fallback_spends;
 pub mod feed;
 pub mod funding;
 pub mod gaps;
@@ -82,6 +84,7 @@ use serde::{Deserialize, Serialize};
 
 use self::balance::KeptBalances;
 use self::engine::ScriptEngine;
+use self::fallback_spends::FallbackSpend;
 use self::gaps::Gaps;
 use self::keychain::{AccountError, AccountXpub, ChainId, Keychains};
 use self::labels::AddressBook;
@@ -201,6 +204,7 @@ pub struct Wallet {
     best_block: Option<BlockId>,
     gaps: Gaps,
     notices: Notices,
+    fallback_spends: Vec<FallbackSpend>,
     scanning: Option<Scanning>,
     kept_balances: RefCell<KeptBalances>,
     /// What the disk did not take: written with the next change.
@@ -279,6 +283,7 @@ impl Wallet {
             best_block: tip,
             gaps: Gaps::default(),
             notices: Notices::default(),
+            fallback_spends: Vec::new(),
             scanning: None,
             kept_balances: RefCell::default(),
             unwritten: Vec::new(),

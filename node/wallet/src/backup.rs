@@ -17,7 +17,7 @@ use keyless_cosigner::env::Environment;
 use keyless_cosigner::error::state::StateError;
 use keyless_cosigner::protocol::reshare;
 use keyless_cosigner::protocol::warnings::publish_copies;
-use keyless_cosigner::schema::keys::SCHEDULED_POLICY;
+use keyless_cosigner::schema::keys::{SCHEDULED_FULL_POLICY, SCHEDULED_POLICY};
 use keyless_cosigner::share::directory;
 use keyless_durable as durable;
 use keyless_rpc::wallet::backend::BackupStatus;
@@ -178,7 +178,9 @@ impl Backup {
             }
         }
         // The operator may yet cancel a scheduled loosening, and a restore must not bring it back.
-        parts.iter_mut().for_each(|part| part.remove(Family::Claims, |key| key == SCHEDULED_POLICY));
+        parts.iter_mut().for_each(|part| {
+            part.remove(Family::Claims, |key| key == SCHEDULED_POLICY || key == SCHEDULED_FULL_POLICY)
+        });
         Ok(parts)
     }
 

@@ -2,6 +2,8 @@
 //!
 //! Owns the record of how far this member's last export reaches.
 
+pub(crate) mod spent;
+
 use bitcoin::{Address, Amount};
 use keyless_cosigner::schema::rows;
 use keyless_rpc::wallet::backend::{FallbackExport, FallbackInfo, Warning, WarningKind};
@@ -14,6 +16,7 @@ use tss_wallet::wallet::spend::fees::money;
 use tss_wallet::{Family, WalletDb};
 
 use crate::ledger::SharedLedger;
+use crate::open_coins::{self, OpenCoin, Tally};
 use crate::quorum::Keys;
 
 /// The last address index of the latest export, as four big-endian bytes.
@@ -22,6 +25,8 @@ const EXPORTED: &[u8] = b"fallback-exported";
 const EXPORT_MARGIN: u32 = 20_000;
 /// Any larger coin can be renewed alone at 10 sat/vB. The amount is fixed, so that high fees do not silence a warning.
 const NEGLIGIBLE: Amount = Amount::from_sat(2_000);
+/// Negligible coins count once they are worth this much together. Anyone can send a few, to keep a warning on.
+const NEGLIGIBLE_TOTAL: Amount = Amount::from_sat(50_000);
 const BLOCK_SECONDS: u64 = 600;
 
 const RECEIVING: ChainId = ChainId::new(AddressType::Bech32m, Branch::External);
@@ -76,21 +81,30 @@ pub(crate) fn warnings(ledger: &SharedLedger, keys: &Keys) -> Vec<Warning> {
         None => warning.advise(" Run renewcoins."),
     };
     let mut warnings = Vec::new();
-    if due.open > Amount::ZERO {
-        let message =
-            format!("The fallback key can now spend {} BTC without the members or their policies.", money(due.open));
-        let counted = " Locked coins count too, and so do coins whose spend is not confirmed yet.";
-        warnings.push(with_remedy(Warning::new(WarningKind::FallbackOpen, message)).explain(counted));
+    if due.open.amount > Amount::ZERO {
+        let open = money(due.open.amount);
+        let message = format!("The fallback key can now spend {open} BTC without the members or their policies.");
+        let warning = Warning::new(WarningKind::FallbackOpen, message);
+        warnings.push(due.open.advise(warning, |warning| with_remedy(warning).explain(" Locked coins count too.")));
     }
     if let Some(blocks) = due.next_in {
         let time = utc_time(keys.quorum.core().chain().now().saturating_add(u64::from(blocks) * BLOCK_SECONDS));
         let message = format!(
             "The fallback key can soon spend {} BTC, starting around {} (blocks left: {blocks}).",
-            money(due.near),
+            money(due.near.amount),
             time.split(' ').next().unwrap_or_default()
         );
-        warnings.push(with_remedy(Warning::new(WarningKind::FallbackNear, message)));
+        warnings.push(due.near.advise(Warning::new(WarningKind::FallbackNear, message), with_remedy));
     }
+    warnings.extend(terms.origin_problem().map(|problem| {
+        Warning::new(
+            WarningKind::FallbackOrigin,
+            format!("A signing device may not recognize its fallback key: {problem}."),
+        )
+        .explain(" Have the holder sign a test sweep. If that fails, move the coins to a wallet with the right origin")
+        .advise(" (createwallet and retirewallet)")
+        .explain(".")
+    }));
     warnings.extend(unexported(keys.share_state.db(), leased));
     warnings
 }
@@ -98,28 +112,23 @@ pub(crate) fn warnings(ledger: &SharedLedger, keys: &Keys) -> Vec<Warning> {
 /// The coins whose delay has ended, and those in its last quarter.
 #[derive(Default)]
 struct Due {
-    open: Amount,
-    near: Amount,
+    open: Tally,
+    near: Tally,
     /// The blocks left for the oldest of the near coins.
     next_in: Option<u32>,
 }
 
 impl Due {
-    /// A coin counts until its spend is confirmed, because the holder could replace that spend.
     fn of(wallet: &Wallet, terms: &FallbackTerms) -> Self {
-        let mut due = Self::default();
-        for (coin, record) in wallet.ledger().open_coins() {
-            let amount = record.tx.output.get(coin.vout as usize).map_or(Amount::ZERO, |output| output.value);
-            let left = terms.blocks_left(u32::try_from(wallet.ledger().depth(record)).unwrap_or(0));
-            if amount <= NEGLIGIBLE || left > terms.near_blocks() {
-                continue;
-            }
-            if left == 0 {
-                due.open += amount;
-            } else {
-                due.near += amount;
-                due.next_in = Some(due.next_in.map_or(left, |next| next.min(left)));
-            }
+        let left = |coin: &OpenCoin| terms.blocks_left(coin.confirmations);
+        let coins = open_coins::of(wallet).filter(|coin| left(coin) <= terms.near_blocks());
+        let (small, mut counted): (Vec<_>, Vec<_>) = coins.partition(|coin| coin.amount <= NEGLIGIBLE);
+        if small.iter().map(|coin| coin.amount).sum::<Amount>() >= NEGLIGIBLE_TOTAL {
+            counted.extend(small);
+        }
+        let mut due = Self { next_in: counted.iter().map(left).filter(|left| *left > 0).min(), ..Self::default() };
+        for coin in &counted {
+            if left(coin) == 0 { &mut due.open } else { &mut due.near }.add(coin);
         }
         due
     }

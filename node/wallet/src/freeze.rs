@@ -8,6 +8,7 @@ use keyless_cosigner::wire::refusal::peer_name;
 use keyless_cosigner::{Cosigner, EpochState};
 
 use crate::database::DatabaseError;
+use crate::lineage::Lineage;
 use crate::quorum::{Keys, Quorum};
 use crate::warnings;
 
@@ -47,6 +48,16 @@ pub(crate) async fn freeze(keys: &Keys, reason: &str) -> Vec<String> {
         messages.push("The members that have not confirmed the freeze are enough to sign a payment.".to_owned());
     }
     messages
+}
+
+/// A warning for each predecessor and successor that is not frozen, since it may hold the money.
+pub(crate) fn unfrozen_relatives(lineage: &Lineage, keys: &Keys) -> Vec<String> {
+    let open = lineage.relatives(keys).into_iter().filter(|other| !other.share_state.freezes().record().is_frozen());
+    open.map(|other| {
+        let relation = if other.is_predecessor { "predecessor" } else { "successor" };
+        format!("The {relation} \"{}\" is not frozen, and can still pay. Run freezewallet for it too.", other.name)
+    })
+    .collect()
 }
 
 /// Lifts the freeze on this node. Returns a warning for each member that is still frozen.

@@ -19,10 +19,12 @@ use crate::chain_sync::coverage::LeaseCoverage;
 use crate::chain_sync::scanner::Scanner;
 use crate::chain_view::ChainView;
 use crate::disk::container::{ContainerError, Location};
+use crate::fallback;
 use crate::feed::{ChainFeed, FeedEvent, Queued};
 use crate::gossip::Gossip;
 use crate::imports::descriptors::Importer;
 use crate::ledger::{SharedLedger, Undelivered};
+use crate::lineage::Lineage;
 use crate::membership::Membership;
 use crate::options::WalletOptions;
 use crate::passphrase::Passphrase;
@@ -44,6 +46,7 @@ pub(crate) struct NodeServices {
     pub feed: ChainFeed,
     /// Whether the node answers calls.
     pub is_serving: Arc<AtomicBool>,
+    pub lineage: Arc<Lineage>,
 }
 
 /// One loaded wallet.
@@ -71,7 +74,7 @@ pub struct LoadedWallet {
 
 impl LoadedWallet {
     pub(crate) fn new(node: &NodeServices, name: &str, db: Arc<WalletDb>, wallet: Wallet, keys: Option<Keys>) -> Self {
-        let NodeServices { options, chain, env, feed, is_serving } = node.clone();
+        let NodeServices { options, chain, env, feed, is_serving, lineage } = node.clone();
         let ledger = Arc::new(SharedLedger::new(
             name.to_owned(),
             db,
@@ -81,6 +84,7 @@ impl LoadedWallet {
             env.observer.clone(),
         ));
         let quorum = Arc::new(QuorumAccess::new(ledger.clone(), keys));
+        lineage.add(&ledger, &quorum);
         let gossip = Arc::new(Gossip::new(ledger.clone(), quorum.clone()));
         let sync = Arc::new(ChainSync::new(ledger.clone(), chain.clone(), feed));
         let pool =
@@ -95,6 +99,7 @@ impl LoadedWallet {
         ));
         let signer = Arc::new(Signer::new(ledger.clone(), quorum.clone(), chain.clone()));
         let payments = Payments::new(PaymentDependencies {
+            lineage,
             ledger: ledger.clone(),
             quorum: quorum.clone(),
             sync: sync.clone(),
@@ -186,6 +191,7 @@ impl LoadedWallet {
         self.broadcaster.rebroadcast_if_due();
         self.pool.report_paid_addresses();
         self.payments.maintain();
+        fallback::spent::audit(&self.ledger, &self.quorum);
         self.automatic_backup.start_if_due();
         self.checkpoint.update();
     }

@@ -39,6 +39,7 @@ use crate::chain_view::ChainView;
 use crate::database::DatabaseError;
 use crate::failure::Failure;
 use crate::ledger::SharedLedger;
+use crate::lineage::Lineage;
 use crate::options::WalletOptions;
 use crate::payments::bump::{BumpError, FeeBumper};
 use crate::payments::entry::Entry;
@@ -57,6 +58,7 @@ pub(crate) struct PaymentDependencies {
     pub ledger: Arc<SharedLedger>,
     pub quorum: Arc<QuorumAccess>,
     pub sync: Arc<ChainSync>,
+    pub lineage: Arc<Lineage>,
     pub pool: Arc<AddressPool>,
     pub signer: Arc<Signer>,
     pub broadcaster: Arc<Broadcaster>,
@@ -75,11 +77,13 @@ pub(crate) struct Payments {
 
 impl Payments {
     pub(crate) fn new(dependencies: PaymentDependencies) -> Self {
-        let PaymentDependencies { ledger, quorum, sync, pool, signer, broadcaster, chain, options, env } = dependencies;
+        let PaymentDependencies { ledger, quorum, sync, lineage, pool, signer, broadcaster, chain, options, env } =
+            dependencies;
         let payer = Payer {
             funder: Funder::new(ledger.clone(), pool.clone(), chain.clone(), options.clone()),
             table: Arc::new(PaymentTable::new(ledger.clone(), quorum.clone(), chain.clone())),
             in_progress: Arc::default(),
+            lineage,
             ledger,
             quorum,
             chain,

@@ -1,12 +1,13 @@
 //! The move to a fresh key: `retirewallet`, and the successor's addresses for `movecoins`.
 
+mod lacks;
 pub(crate) mod warnings;
 
 use std::sync::Arc;
 
 use bitcoin::Address;
+use keyless_cosigner::EpochState;
 use keyless_cosigner::protocol::retirement::{self, UnfitSuccessor, check_successor};
-use keyless_cosigner::{EpochState, peer_name};
 use keyless_rpc::wallet::backend::Retired;
 use tss_wallet::policy::{Action, Rule};
 use tss_wallet::wallet::keychain::{AddressType, Branch, ChainId};
@@ -51,7 +52,7 @@ pub enum RetirementError {
 
 /// A loaded wallet to which another wallet's coins may move.
 pub(crate) struct Destination<'a> {
-    name: &'a str,
+    ledger: &'a SharedLedger,
     share_state: Arc<EpochState>,
     address_type: AddressType,
 }
@@ -79,7 +80,7 @@ impl<'a> Destination<'a> {
             return Err(RetirementError::OtherQuorum);
         }
         check_successor(&share_state).map_err(|why| RetirementError::Unfit(name.to_owned(), Box::new(why)))?;
-        Ok(Self { name, share_state, address_type })
+        Ok(Self { ledger, share_state, address_type })
     }
 
     /// Hands out a receiving address from this wallet's pool, for the coins of `old`.
@@ -94,9 +95,13 @@ impl<'a> Destination<'a> {
     }
 }
 
-/// Retires a wallet on this node.
-pub(crate) fn retire(old: &Keys, successor: &Destination<'_>) -> Result<Retired, RetirementError> {
-    let (name, new) = (successor.name, successor.share_state.as_ref());
+/// Retires a wallet on this node. It has a ledger if it is loaded.
+pub(crate) fn retire(
+    old: &Keys,
+    old_ledger: Option<&SharedLedger>,
+    successor: &Destination<'_>,
+) -> Result<Retired, RetirementError> {
+    let (name, new) = (successor.ledger.name(), successor.share_state.as_ref());
     if new.enforcer().policy().policy.is_none() {
         return Err(RetirementError::NoPolicy(name.to_owned()));
     }
@@ -107,7 +112,8 @@ pub(crate) fn retire(old: &Keys, successor: &Destination<'_>) -> Result<Retired,
     let now = old.quorum.core().chain().now();
     let effective =
         old.share_state.retirement().successor().and_then(|stored| stored.effective).filter(|time| *time > now);
-    let mut warnings = wider_access(old, new);
+    let mut warnings = [lacks::wider_access(old, new), lacks::of_share(old, new)].concat();
+    warnings.extend(old_ledger.map(|old| lacks::of_ledger(old, successor.ledger)).unwrap_or_default());
     warnings.extend(effective.map(|time| {
         format!(
             "The policy has a loosening_delay, so this member treats a move as an ordinary payment for another {} min.",
@@ -140,29 +146,6 @@ fn store(old: &Keys, successor: Option<(&str, &EpochState)>) -> Result<(), Datab
         retirement::retire(cosigner.publishing(), &share_state, successor)?;
     }
     Ok(())
-}
-
-/// The ways in which more people can spend from the successor than from the old wallet.
-fn wider_access(Keys { share_state: old, quorum }: &Keys, new: &EpochState) -> Vec<String> {
-    let mut found = Vec::new();
-    let added = Vec::from_iter(new.members().iter().filter(|member| old.index_of(member).is_none()).map(peer_name));
-    if !added.is_empty() && matches!(quorum, Quorum::Network(_)) {
-        found.push(format!("The successor has members that are not in this wallet: {}.", added.join(", ")));
-    }
-    for member in new.others().filter(|member| old.excluded().contains(member)) {
-        found.push(format!(
-            "{} is suspended or removed in this wallet, but is a member of the successor.",
-            peer_name(&member)
-        ));
-    }
-    if new.threshold() < old.threshold() {
-        found.push(format!("The successor needs only {} members to sign, not {}.", new.threshold(), old.threshold()));
-    }
-    if new.keys().fallback().is_some_and(|terms| Some(terms) != old.keys().fallback()) {
-        found
-            .push("The successor has fallback terms that this wallet lacks. Check them with getquoruminfo.".to_owned());
-    }
-    found
 }
 
 fn has_rule_for_moves(share_state: &EpochState) -> bool {

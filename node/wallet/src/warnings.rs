@@ -40,6 +40,7 @@ pub(crate) fn of_wallet(
     let Some(keys @ Keys { quorum, share_state }) = keys else { return own_disk.into_iter().chain(balance).collect() };
     let me = quorum.core().me();
     let mut warnings = freezes(keys);
+    warnings.extend(fallback::spent::warning(ledger, keys));
     warnings.extend(retirement::warnings::of(ledger, keys).into_iter().chain(own_disk).chain(balance));
     warnings.extend(fallback::warnings(ledger, keys));
     warnings.extend(failed_disks(share_state).into_iter().map(|(member, cause)| other_disk(&member, cause)));

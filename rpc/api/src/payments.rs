@@ -157,8 +157,9 @@ pub enum Effect {
 #[result]
 pub struct Finding {
     /// "lookalike" (an address resembles a known one), "new_address" (for a known name), "repeated" (the same payments
-    /// within 2016 blocks), "also_waiting" (the same payments in another request), "incomplete_history" (this node can
-    /// miss a finding) or "first_payment".
+    /// within 2016 blocks), "also_waiting" (the same payments in another request), "rejected" (the same payments were
+    /// rejected in a predecessor or successor), "retired_key" (coins go to a retired wallet), "incomplete_history" (this
+    /// node can miss a finding) or "first_payment".
     #[serde(rename = "type")]
     pub kind: Unusual,
     /// The finding in words.
@@ -169,8 +170,10 @@ pub struct Finding {
     pub txid: Option<Hex>,
     /// That payment's time (Unix time).
     pub time: Option<u64>,
-    /// The other request that waits.
+    /// The other request.
     pub request: Option<OtherRequest>,
+    /// The predecessor or successor whose records show it.
+    pub wallet: Option<String>,
 }
 
 #[result]
@@ -179,6 +182,8 @@ pub enum Unusual {
     NewAddress,
     Repeated,
     AlsoWaiting,
+    Rejected,
+    RetiredKey,
     IncompleteHistory,
     FirstPayment,
     #[default]
@@ -192,6 +197,8 @@ pub struct SingledOut {
     pub address: String,
     /// The address that it resembles, or that has the same name.
     pub known_address: Option<String>,
+    /// Whether that other address was ever paid. If not, it was only saved, and may be the forged one.
+    pub known_paid: Option<bool>,
 }
 
 #[result]
@@ -233,6 +240,8 @@ pub struct Cancellation {
     pub fee: Amount,
     /// Problems that did not prevent the replacement. Usually empty.
     pub errors: Vec<String>,
+    /// Present only if there are any.
+    pub warnings: IfAny<String>,
 }
 
 /// `bumpdeposit`.
@@ -241,6 +250,8 @@ pub struct Child {
     pub tx: Inline<SentOrDrafted>,
     /// The child's fee in BTC.
     pub fee: Amount,
+    /// Present only if there are any.
+    pub warnings: IfAny<String>,
 }
 
 /// `renewcoins`.
@@ -264,6 +275,8 @@ pub struct Sweep {
     pub uneconomic: usize,
     /// How many cannot be spent now: unconfirmed deposits, and immature, reserved or unsolvable coins.
     pub pending: usize,
+    /// The earlier transactions that spend due coins and are not confirmed, if any. Speed them up with bumpfee.
+    pub unconfirmed_spends: IfAny<Hex>,
     /// Present only if there are any.
     pub warnings: IfAny<String>,
 }
@@ -274,4 +287,13 @@ pub struct Move {
     pub sweep: Inline<Sweep>,
     /// The wallet that gets the coins.
     pub successor: String,
+}
+
+/// The unconfirmed transactions that spend coins with at least this many confirmations.
+pub struct UnconfirmedSpends {
+    pub min_conf: i64,
+}
+
+impl crate::Query for UnconfirmedSpends {
+    type Reply = std::collections::BTreeSet<bitcoin::Txid>;
 }

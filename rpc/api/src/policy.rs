@@ -12,7 +12,7 @@ pub struct PolicyInfo {
     pub policy: Nullable<Policy>,
     /// How far a limit that all members set alike can be exceeded, because different sets of members can sign.
     pub limits_worth: Vec<LimitWorth>,
-    /// Each limit with its use, if there are limits: those at the top level, then those of the rules.
+    /// Each limit with its use, if there are limits: those at the top level, those of the rules, then the fee budgets.
     pub limits_used: IfAny<LimitUse>,
     /// The change that waits for loosening_delay, if there is one.
     pub scheduled: Option<Scheduled>,
@@ -86,6 +86,9 @@ pub struct Rule {
     pub hours: Option<String>,
     /// Match only while the outflow under all rules stays within this limit.
     pub limit: Option<Limit>,
+    /// For a "sign" rule with "recipients": []. Match only while the fees of all transactions without payments, such as
+    /// renewals, moves and cancellations, stay within this budget. It replaces the cap of 0.001 BTC on each fee.
+    pub fee_budget: Option<Limit>,
     /// Members, by name or peer ID, whose operators must all approve before this member signs. It may name this member.
     pub approvals: IfAny<String>,
 }
@@ -114,6 +117,8 @@ pub struct LimitUse {
     pub seconds: u64,
     /// The rule that it belongs to, if any.
     pub rule: Option<String>,
+    /// Present if it is the rule's fee budget, which counts only transactions without payments.
+    pub fee_budget: IfTrue,
     /// The BTC that this member has signed away in the window, fees included.
     pub used: Amount,
     /// The BTC that the limit still allows.

@@ -310,3 +310,16 @@ pub struct ImportRequest {
     /// Whether these are the change addresses.
     pub internal: bool,
 }
+
+/// A wallet's predecessors and successors on this node, direct or not.
+pub struct Relatives;
+
+impl crate::Query for Relatives {
+    type Reply = Vec<Relative>;
+}
+
+/// Another wallet of the same treasury.
+pub struct Relative {
+    pub name: String,
+    pub is_predecessor: bool,
+}

@@ -53,7 +53,10 @@ pub(super) async fn keypoolrefill(ctx: Ctx, args: Args) -> RpcResult {
     }
     select::ensure_unlocked(wallet.as_ref())?;
     if !select::query(wallet.as_ref(), |ledger| ledger.can_hand_out(false))? {
-        return Err(RpcError::wallet("Error refreshing keypool."));
+        // Without a size, Core asks for no address at all of a wallet that has no active descriptor.
+        let is_idle = select::query(wallet.as_ref(), |ledger| ledger.descriptors().iter().all(|view| !view.active))?;
+        let is_enough = is_idle && size.unwrap_or(0) == 0;
+        return if is_enough { Ok(Value::Null) } else { Err(RpcError::wallet("Error refreshing keypool.")) };
     }
     wallet.keypool_refill(size.filter(|size| *size > 0)).await?;
     Ok(Value::Null)

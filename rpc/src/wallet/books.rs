@@ -8,6 +8,7 @@ pub(super) mod dates;
 mod joint;
 mod listing;
 pub(super) mod memos;
+mod moves;
 mod notes;
 mod paging;
 mod search;

@@ -1,7 +1,7 @@
 //! Changes that loosen the policy: `comparesigningpolicy` and `cancelpolicychange`.
 
 use keyless_api::policy::{self as shown, Comparison, PolicyInfo};
-use tss_wallet::policy::{FullPolicy, Policy};
+use tss_wallet::policy::Policy;
 
 use super::backend::Result;
 use crate::args::Args;
@@ -36,10 +36,10 @@ async fn comparesigningpolicy(ctx: Ctx, args: Args) -> Result<Comparison> {
     let wallet = select::wallet(&ctx)?;
     let new = policy::given_policy(&ctx, wallet.as_ref(), &args).await?;
     let current = wallet.policy_status()?;
-    let delay_seconds = wallet.policy_delay()?.seconds;
-    let old = FullPolicy::new(current.info.policy.unwrap_or_else(Policy::strict), current.restrictions, delay_seconds);
+    let delay = wallet.policy_delay()?;
+    let old = delay.complete(current.info.policy.unwrap_or_else(Policy::strict), current.restrictions);
     let loosens = wallet.loosenings(&old, &new)?;
-    let delay = (delay_seconds > 0 && !loosens.is_empty()).then_some(delay_seconds);
+    let delay = (delay.seconds > 0 && !loosens.is_empty()).then_some(delay.seconds);
     Ok(Comparison { version: current.info.version, loosens, delay })
 }
 

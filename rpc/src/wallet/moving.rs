@@ -3,8 +3,8 @@
 
 mod batch;
 
-use bitcoin::{Amount, ScriptBuf};
-use keyless_api::payments::{Move, SentOrDrafted, Sweep};
+use bitcoin::{Amount, ScriptBuf, Transaction, Txid};
+use keyless_api::payments::{Move, SentOrDrafted, Sweep, UnconfirmedSpends};
 use keyless_api::quorum::Retired;
 use tss_wallet::wallet::spend::fees::FeeRate as Rate;
 
@@ -15,9 +15,9 @@ use crate::error::RpcError;
 use crate::json::Value;
 
 use self::batch::{Batch, Selection};
-use super::backend::{ChosenInput, FeeChoice, Recipient, Result, SpendRequest, WalletHandle};
+use super::backend::{ChosenInput, FeeChoice, Funded, Recipient, Result, SpendRequest, WalletHandle, ask};
 use super::stuck::{drafted, fee_options, new_change, sent};
-use super::{params, select};
+use super::{params, psbt, relatives, select};
 
 const DEFAULT_MAX_INPUTS: usize = 100;
 
@@ -25,7 +25,7 @@ const ONE_TRANSACTION: &str = "Each call makes one transaction with one output, 
                                \"remaining\" is 0. It skips coins whose spend is unconfirmed: use bumpfee for those.";
 const MAX_INPUTS: Param =
     opt("max_inputs", Kind::Num, "The most coins to spend. Coins that are spent together are linked on the chain.")
-        .default("100");
+        .default("100, or fewer if this member's policy allows only that");
 
 pub(super) const METHODS: &[Declaration] = &[
     own("retirewallet", Administrator, Quick, answer!(retirewallet))
@@ -126,22 +126,24 @@ async fn renewcoins(ctx: Ctx, args: Args) -> Result<Sweep> {
     }
     // The delay of an unconfirmed coin has not started.
     let min_conf = (i64::from(terms.blocks()) - within).max(1);
-    spend_oldest(wallet, options, min_conf, new_change(wallet)).await
+    let mut sweep = spend_oldest(wallet, options, min_conf, new_change(wallet)).await?;
+    sweep.warnings.extend(relatives::pays_retired_key(wallet).filter(|_| sweep.inputs > 0));
+    Ok(sweep)
 }
 
 /// The options that `movecoins` and `renewcoins` share.
 struct Options {
     fee: FeeChoice,
     as_psbt: bool,
-    max_inputs: usize,
+    max_inputs: Option<usize>,
 }
 
 impl Options {
     fn read(wallet: &dyn WalletHandle, options: &Value) -> Result<Self> {
         let (fee, as_psbt) = fee_options(wallet, options)?;
         let max_inputs = match params::optional(options, "max_inputs", args::int_of::<i64>)? {
-            None => DEFAULT_MAX_INPUTS,
-            Some(given) if given > 0 => usize::try_from(given).unwrap_or(usize::MAX),
+            None => None,
+            Some(given) if given > 0 => Some(usize::try_from(given).unwrap_or(usize::MAX)),
             Some(_) => return Err(RpcError::invalid_parameter("Invalid max_inputs, must be at least 1")),
         };
         Ok(Self { fee, as_psbt, max_inputs })
@@ -159,29 +161,39 @@ async fn spend_oldest(
     // A call with nothing to do needs no fee estimate.
     let rate = if due.free.is_empty() { 0 } else { wallet.fee_rate(options.fee).await?.0.sat_per_kvb };
     let dust_rate = Rate(wallet.settings().dust_relay_rate.sat_per_kvb);
-    let batch = Batch::choose(due.free, options.max_inputs, Rate(rate), dust_rate);
-    let total: Amount = batch.coins.iter().map(|coin| coin.amount).sum();
+    let choose = |most: usize| Batch::choose(due.free.clone(), most, Rate(rate), dust_rate);
+    let unconfirmed_spends = ask(wallet, UnconfirmedSpends { min_conf }).await.unwrap_or_default();
+    let mut batch = choose(options.max_inputs.unwrap_or(DEFAULT_MAX_INPUTS));
     let (SentOrDrafted { txid, psbt }, fee) = if batch.coins.is_empty() {
         (SentOrDrafted::default(), Amount::ZERO)
     } else {
         let script = destination.await?;
-        let request = SpendRequest {
-            recipients: vec![Recipient { script, amount: total, subtract_fee: true }],
-            inputs: batch.coins.iter().map(chosen).collect(),
-            add_inputs: false,
-            fee: options.fee,
-            rbf: Some(true),
-            ..SpendRequest::default()
-        };
-        let funded = wallet.fund(&request).await?;
+        let mut funded = fund(wallet, &batch, &script, options.fee).await?;
+        if options.max_inputs.is_none() && is_refused(wallet, &funded.tx).await {
+            // A rule may cap the fee. If no smaller batch passes either, the caller gets the refusal of the whole one.
+            let halves = std::iter::successors(Some(batch.coins.len() / 2), |count| Some(count / 2));
+            for smaller in halves.map(choose).take_while(|smaller| !smaller.coins.is_empty()) {
+                let draft = fund(wallet, &smaller, &script, options.fee).await?;
+                if !is_refused(wallet, &draft.tx).await {
+                    (batch, funded) = (smaller, draft);
+                    break;
+                }
+            }
+        }
         if options.as_psbt {
             (drafted(wallet, funded.tx).await?, funded.fee)
         } else {
             (sent(wallet.send_built(funded.tx).await?), funded.fee)
         }
     };
+    let total = batch.total();
+    let unconfirmed_spends = Vec::from_iter(unconfirmed_spends.iter().map(Txid::to_string));
+    let stuck = (!unconfirmed_spends.is_empty()).then(|| {
+        "Further coins are due until the transactions in unconfirmed_spends confirm. If those are stuck, run bumpfee."
+            .to_owned()
+    });
     let locked = (due.locked > 0).then(|| "Locked coins stay behind. Unlock them with lockunspent.".to_owned());
-    let warnings = Vec::from_iter(locked.into_iter().chain(wallet.balance_warning()));
+    let warnings = Vec::from_iter(locked.into_iter().chain(stuck).chain(wallet.balance_warning()));
     let (Batch { coins, remaining, uneconomic }, locked, pending) = (batch, due.locked, due.pending);
     Ok(Sweep {
         txid,
@@ -193,8 +205,28 @@ async fn spend_oldest(
         locked,
         uneconomic,
         pending,
+        unconfirmed_spends,
         warnings,
     })
+}
+
+async fn fund(wallet: &dyn WalletHandle, batch: &Batch, script: &ScriptBuf, fee: FeeChoice) -> Result<Funded> {
+    let request = SpendRequest {
+        recipients: vec![Recipient { script: script.clone(), amount: batch.total(), subtract_fee: true }],
+        inputs: batch.coins.iter().map(chosen).collect(),
+        add_inputs: false,
+        fee,
+        rbf: Some(true),
+        ..SpendRequest::default()
+    };
+    wallet.fund(&request).await
+}
+
+/// Whether this member's policy would refuse a transaction.
+async fn is_refused(wallet: &dyn WalletHandle, tx: &Transaction) -> bool {
+    let draft = drafted(wallet, tx.clone()).await.ok().and_then(|draft| draft.psbt);
+    let Some((psbt, _)) = draft.and_then(|text| psbt::decode(&text).ok()) else { return false };
+    wallet.test_signing_policy(psbt, None).await.is_ok_and(|answer| answer.decision == "refuse")
 }
 
 fn chosen(coin: &batch::Coin) -> ChosenInput {

@@ -73,6 +73,7 @@ pub(super) fn apply(
 ) -> Result<()> {
     // A boolean is what very old callers pass; it means nothing.
     if !options.is_null() && options.as_bool().is_none() {
+        args::obj_of(options)?;
         params::check_options(options, KNOWN)?;
         apply_checked(request, options, network, override_min)?;
     }

@@ -67,8 +67,10 @@ pub(super) fn address_type(value: &Value) -> Result<Option<AddressType>> {
 
 /// The script of an address of this network.
 pub(super) fn script_of(text: &str, network: Network) -> Option<ScriptBuf> {
-    let address = text.parse::<Address<_>>().ok()?.require_network(network).ok()?;
-    Some(address.script_pubkey())
+    // Core skips white space around a base58 address, and only there.
+    let trimmed = text.trim_matches(|it: char| it.is_ascii_whitespace() || it == '\x0b');
+    let script = trimmed.parse::<Address<_>>().ok()?.require_network(network).ok()?.script_pubkey();
+    (trimmed == text || !script.is_witness_program()).then_some(script)
 }
 
 /// −5 with this text unless it is an address of this network.

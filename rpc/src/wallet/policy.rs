@@ -22,7 +22,7 @@ use crate::declaration::prelude::*;
 use crate::error::RpcError;
 use crate::json::{self, DocumentError, Value};
 
-use super::backend::{PolicyStatus, Result, WalletHandle};
+use super::backend::{PolicyDelay, PolicyStatus, Result, WalletHandle};
 use super::params::{check_fields, optional, require_members};
 use super::{psbt, replacements, select, signing};
 
@@ -44,7 +44,7 @@ pub(super) const METHODS: &[Declaration] = &[
              rule matches if any payment does. An \"ask\" rule matches if every payment does, or if any does and a \
              later rule would sign.",
             "A rule with recipients allows no fee above the payments' total, and one with max_amount none above that \
-             amount. Both allow a fee of up to 0.001 BTC.",
+             amount. Both allow a fee of up to 0.001 BTC. A rule with fee_budget allows any fee within that budget.",
             "The other members are told of a loosening. If the policy in force has loosening_delay, the loosening is \
              only scheduled. Any other policy that is set meanwhile cancels it.",
         ])
@@ -129,9 +129,8 @@ async fn testsigningpolicy(ctx: Ctx, args: Args) -> Result<Decision> {
 pub(super) fn info(wallet: &dyn WalletHandle) -> Result<PolicyInfo> {
     let (delay, status) = (wallet.policy_delay()?, wallet.policy_status()?);
     let (info, peerid_of) = (&status.info, |member: &MemberId| wallet.peerid_of(member));
-    let in_force =
-        info.policy.clone().map(|policy| FullPolicy::new(policy, status.restrictions.clone(), delay.seconds));
-    let scheduled = delay.scheduled.zip(in_force.as_ref()).map(|((effective, next), in_force)| {
+    let in_force = info.policy.clone().map(|policy| delay.complete(policy, status.restrictions.clone()));
+    let scheduled = delay.scheduled.clone().zip(in_force.as_ref()).map(|((effective, next), in_force)| {
         wallet.loosenings(in_force, &next).map(|loosens| Scheduled {
             effective,
             loosens,
@@ -145,7 +144,7 @@ pub(super) fn info(wallet: &dyn WalletHandle) -> Result<PolicyInfo> {
     Ok(PolicyInfo {
         version: info.version,
         limits_worth: worth.collect(),
-        limits_used: info.policy.as_ref().map(|policy| limits_used(policy, &status)).unwrap_or_default(),
+        limits_used: info.policy.as_ref().map(|policy| limits_used(policy, &status, &delay)).unwrap_or_default(),
         scheduled: scheduled.transpose()?,
         policy: in_force.map(|in_force| write(&in_force, &peerid_of)),
         warnings: Vec::new(),
@@ -157,18 +156,16 @@ fn rounded_up((numerator, denominator): (u32, u32)) -> Decimal<false> {
     Decimal((numerator * 1_000).div_ceil(denominator).into())
 }
 
-/// Every limit with its use: those at the top level, then those of the rules.
-fn limits_used(policy: &Policy, status: &PolicyStatus) -> Vec<LimitUse> {
+/// Every limit with its use: those at the top level, those of the rules, then the fee budgets.
+fn limits_used(policy: &Policy, status: &PolicyStatus, delay: &PolicyDelay) -> Vec<LimitUse> {
     let of_rules = policy.rules.iter().filter_map(|rule| Some((Some(&rule.name), rule.conditions.limit.as_ref()?)));
-    let rows = policy.limits.iter().map(|limit| (None, limit)).chain(of_rules).filter_map(|(rule, limit)| {
-        let (amount, seconds, used) = (limit.amount, limit.window_seconds, *status.used.get(&limit.window_seconds)?);
-        Some(LimitUse {
-            amount,
-            seconds,
-            rule: rule.cloned(),
-            used,
-            remaining: amount.checked_sub(used).unwrap_or_default(),
-        })
+    let limits = policy.limits.iter().map(|limit| (None, limit)).chain(of_rules).map(|named| (named, false));
+    let budgets = delay.extensions.fee_budgets.iter().map(|(rule, budget)| ((Some(rule), budget), true));
+    let rows = limits.chain(budgets).filter_map(|((rule, limit), fee_budget)| {
+        let (amount, seconds) = (limit.amount, limit.window_seconds);
+        let used = *if fee_budget { &delay.fees_used } else { &status.used }.get(&seconds)?;
+        let remaining = amount.checked_sub(used).unwrap_or_default();
+        Some(LimitUse { amount, seconds, rule: rule.cloned(), fee_budget, used, remaining })
     });
     rows.collect()
 }
@@ -229,11 +226,12 @@ impl Draft {
             let derived = recipients.map(|list| list.iter().map(Destination::derive).collect()).transpose();
             rule.conditions.recipients = derived.map_err(|error| at("rules", number, bad_recipient(error)))?;
         }
+        full.extensions.validate(&full.policy).map_err(invalid)?;
         Ok(full)
     }
 }
 
-fn invalid(error: PolicyError) -> RpcError {
+fn invalid(error: impl std::fmt::Display) -> RpcError {
     RpcError::invalid_parameter(format!("Invalid policy: {error}"))
 }
 
@@ -284,7 +282,10 @@ fn read(value: &Value, network: Network, member_of: &dyn Fn(&str) -> Result<Memb
     let approvals =
         ApprovalRules { approvers: named.collect(), distinct_approver: flag(value, "distinct_approver", false)? };
     let cross_scheme = if flag(value, "cross_scheme", true)? { CrossScheme::Allowed } else { CrossScheme::Refused };
-    let full = FullPolicy::new(policy, Restrictions { approvals, cross_scheme }, loosening_delay(value)?);
+    let mut full = FullPolicy::new(policy, Restrictions { approvals, cross_scheme }, loosening_delay(value)?);
+    let budgets = each(value, "rules", |rule| optional(rule, "fee_budget", limit))?;
+    let named = full.policy.rules.iter().zip(budgets).filter_map(|(rule, budget)| Some((rule.name.clone(), budget?)));
+    full.extensions.fee_budgets = named.collect();
     let recipient = |text: &Value| Recipient::parse(args::str_of(text)?, network).map_err(bad_recipient);
     let list = |list: &Value| args::arr_of(list)?.iter().map(recipient).collect();
     Ok(Draft { full, recipients: each(value, "rules", |rule| optional(rule, "recipients", list))? })
@@ -418,6 +419,7 @@ fn write(full: &FullPolicy, peerid_of: &dyn Fn(&MemberId) -> String) -> shown::P
         coordinators: conditions.coordinators.as_ref().map(|list| list.iter().map(peerid_of).collect()),
         hours: conditions.hours.map(|hours| format!("{}-{}", clock(hours.from_minute), clock(hours.to_minute))),
         limit: conditions.limit.as_ref().map(shown_limit),
+        fee_budget: full.extensions.fee_budgets.get(name).map(shown_limit),
         approvals: approvals.approvers.get(name).into_iter().flatten().map(peerid_of).collect(),
     };
     shown::Policy {

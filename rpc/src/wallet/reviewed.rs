@@ -125,11 +125,14 @@ async fn reviewpsbt(ctx: Ctx, args: Args) -> Result<shown::Review> {
     let Draft { tx, review, spenders } = Draft::read(&ctx, wallet.as_ref(), args.str(0)?).await?;
     let Review { coins, fee, vsize, .. } = review;
     let may_pay_twice = !spenders.others.is_empty() && wallet.may_pay_twice(&tx);
-    let outside = unusual::OutsideLedger::read(wallet.as_ref()).await;
+    let outside = unusual::OutsideLedger::read(&ctx, wallet.as_ref()).await;
     let (held, _) = wallet.shared().map(|shared| shared.held_by_others()).unwrap_or_default();
     let scripts = tx.output.iter().map(|output| &output.script_pubkey);
     let moved = BTreeSet::from_iter(scripts.filter(|script| wallet.successor_owning(script).is_some()));
     let is_new = spenders.itself.is_none() && !outside.is_waiting(tx.compute_txid());
+    let payments = select::query(wallet.as_ref(), |ledger| replacements::payments_of(ledger, &tx))?;
+    let to_strangers = Vec::from_iter(payments.iter().filter(|paid| !moved.contains(&paid.script)).cloned());
+    let unusual = unusual::describe(wallet.as_ref(), &outside, &tx, &to_strangers, &names, network)?;
     let mut result = select::query(wallet.as_ref(), |ledger| {
         let inputs = tx.input.iter().map(|input| input.previous_output).zip(&coins).map(|(outpoint, coin)| SpentCoin {
             txid: outpoint.txid.to_string(),
@@ -138,8 +141,6 @@ async fn reviewpsbt(ctx: Ctx, args: Args) -> Result<shown::Review> {
             locked: ledger.coin(&outpoint) == CoinState::Unspent { locked: true },
             reserved: is_new && (held.contains(&outpoint) || ledger.is_reserved(&outpoint)),
         });
-        let payments = replacements::payments_of(ledger, &tx);
-        let to_strangers = Vec::from_iter(payments.iter().filter(|paid| !moved.contains(&paid.script)).cloned());
         let change = tx.output.iter().filter(|output| replacements::is_change(ledger, output));
         let change = change.map(|output| Payment { script: output.script_pubkey.clone(), amount: output.value });
         shown::Review {
@@ -150,7 +151,7 @@ async fn reviewpsbt(ctx: Ctx, args: Args) -> Result<shown::Review> {
             fee,
             vsize,
             locktime: if tx.is_lock_time_enabled() { tx.lock_time.to_consensus_u32() } else { 0 },
-            unusual: unusual::describe(ledger, &outside, &tx, &to_strangers, &names, network),
+            unusual,
             sent: spenders.itself.as_ref().map(|sent| sent.txid().to_string()),
             replaces: replacements::describe(ledger, &spenders.others, &payments, Some(fee), may_pay_twice, network),
         }

@@ -123,9 +123,10 @@ pub(super) async fn walletcreatefundedpsbt(ctx: Ctx, args: Args) -> RpcResult {
     };
     options::input_weights(&mut request, args.get(0), options)?;
     options::apply(wallet.as_ref(), &mut request, options, network, true)?;
-    let version = Version::chosen(args.opt_int::<i32>(6)?.map(i64::from), wallet.as_ref())?;
     let bip32_derivs = args.opt_bool(4)?.unwrap_or(true);
+    // As in Core, a failure to fund is reported before a wrong PSBT version.
     let funded = wallet.fund(&request).await?;
+    let version = Version::chosen(args.opt_int::<i32>(6)?.map(i64::from), wallet.as_ref())?;
     let update = PsbtOptions { sign: false, sighash: None, bip32_derivs, finalize: true };
     Ok(Value::obj()
         .with("psbt", updating::funded(wallet.as_ref(), funded.tx, version, update).await?.base64)

@@ -14,7 +14,7 @@ use super::backend::{
     BumpRequest, ChosenInput, CoinState, FeeChoice, Ledger, PsbtOptions, Recipient, Replacement, Result, SpendRequest,
     WalletHandle, WalletTx,
 };
-use super::{params, replacements, select, updating};
+use super::{params, relatives, replacements, select, updating};
 
 pub(super) const METHODS: &[Declaration] = &[
     own("cancelpayment", Payer, WaitsAndBroadcasts, answer!(cancelpayment))
@@ -133,7 +133,8 @@ async fn cancelpayment(ctx: Ctx, args: Args) -> Result<Cancellation> {
         Replacement::Sent(txid) => sent(txid),
         Replacement::Unsigned(tx) => drafted(wallet, tx).await?,
     };
-    Ok(Cancellation { tx, origfee: bumped.old_fee, fee: bumped.fee, errors: bumped.errors })
+    let warnings = Vec::from_iter(relatives::pays_retired_key(wallet));
+    Ok(Cancellation { tx, origfee: bumped.old_fee, fee: bumped.fee, errors: bumped.errors, warnings })
 }
 
 async fn bumpdeposit(ctx: Ctx, args: Args) -> Result<Child> {
@@ -177,5 +178,5 @@ async fn bumpdeposit(ctx: Ctx, args: Args) -> Result<Child> {
     };
     let funded = wallet.fund(&child).await?;
     let tx = if as_psbt { drafted(wallet, funded.tx).await? } else { sent(wallet.send_built(funded.tx).await?) };
-    Ok(Child { tx, fee: funded.fee })
+    Ok(Child { tx, fee: funded.fee, warnings: Vec::from_iter(relatives::pays_retired_key(wallet)) })
 }

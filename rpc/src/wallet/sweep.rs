@@ -40,6 +40,8 @@ pub(super) async fn sendall(ctx: Ctx, args: Args) -> RpcResult {
     let lock_time = params::lock_time(asked.member("locktime"))?;
     let chosen = options::chosen_inputs(asked.member("inputs"), lock_time, rbf)?;
     let outputs = params::outputs(&Value::Arr(pairs), network)?;
+    let is_set = |name| Ok::<_, RpcError>(params::optional(&asked, name, args::bool_of)?.unwrap_or(false));
+    let send_max = is_set("send_max")?;
     refuse_combinations(&asked)?;
     let settings = wallet.settings();
     let dust_rate = Rate(settings.dust_relay_rate.sat_per_kvb);
@@ -52,7 +54,7 @@ pub(super) async fn sendall(ctx: Ctx, args: Args) -> RpcResult {
             Sweep::of_named(terms, named).map_err(refusal)
         })??
     } else {
-        let reach = if asked.member("send_max").as_bool().unwrap_or(false) { Reach::Economic } else { Reach::All };
+        let reach = if send_max { Reach::Economic } else { Reach::All };
         let (mut coins, left) =
             select::query(wallet.as_ref(), |ledger| (all_coins(ledger, &filter), reused_coins_left(ledger, &filter)))?;
         // The ledger's order would mark the transaction as this wallet's.
@@ -73,7 +75,7 @@ pub(super) async fn sendall(ctx: Ctx, args: Args) -> RpcResult {
     let coins = sweep.outpoints();
     let draft = sweep.draft(recipients.collect(), lock_time).map_err(refusal)?;
     let tx = draft.divide(wallet.bump_fee(&coins, rate).await?).map_err(refusal)?;
-    if asked.member("lock_unspents").as_bool().unwrap_or(false) {
+    if is_set("lock_unspents")? {
         wallet.lock_coins(&coins, false).await?;
     }
     let result = if is_sent_at_once(wallet.as_ref(), &asked) {

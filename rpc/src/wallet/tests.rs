@@ -410,6 +410,13 @@ fn private_descriptors_are_refused_one_by_one() {
 }
 
 #[test]
+fn only_a_base58_address_may_have_white_space_around_it() {
+    let info = call("getaddressinfo", r#"[" mqEpSzkqEfDTYoVG3xbGFZK7cT8nejpGc9\n"]"#).unwrap();
+    assert_eq!(info.member("address").val_str(), "mqEpSzkqEfDTYoVG3xbGFZK7cT8nejpGc9");
+    assert_eq!(refused("getaddressinfo", &format!(r#"["{OURS} "]"#)).0, -5);
+}
+
+#[test]
 fn a_wrong_json_type_fails_the_whole_import() {
     let wrong = refused("importdescriptors", r#"[[{"desc":"wpkh(tpub)#x","timestamp":0,"active":1}]]"#);
     assert_eq!(wrong, (-3, "JSON value of type number is not of expected type bool".to_owned()));

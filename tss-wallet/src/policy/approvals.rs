@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::rule::Fit;
-use super::{Action, Facts, Policy, Rule, SpendBook};
+use super::{Action, Extensions, Facts, Policy, Rule, SpendBook};
 use crate::ids::MemberId;
 
 /// Stands for the member that has the policy, if the caller does not name it. No identity has this key.
@@ -34,14 +34,25 @@ impl ApprovalRules {
     /// approval.
     #[must_use]
     pub fn operators_for(&self, me: MemberId, policy: &Policy, facts: &Facts, book: &SpendBook) -> BTreeSet<MemberId> {
+        self.operators_with(me, policy, &Extensions::NONE, facts, book)
+    }
+
+    pub(super) fn operators_with(
+        &self,
+        me: MemberId,
+        policy: &Policy,
+        extensions: &Extensions,
+        facts: &Facts,
+        book: &SpendBook,
+    ) -> BTreeSet<MemberId> {
         let mut operators = BTreeSet::new();
         if policy.rules.iter().all(|rule| self.operators_of(me, rule).is_empty()) {
             return operators;
         }
         for rule in &policy.rules {
             let action = if rule.action == Action::Sign { Action::Ask } else { rule.action };
-            let fit = rule.fits_as(action, facts, book);
-            if fit != Ok(Fit::No) {
+            let fit = rule.fits_as(action, extensions, facts, book);
+            if !matches!(fit, Ok(Fit::No(_))) {
                 operators.extend(self.operators_of(me, rule));
             }
             if fit == Ok(Fit::Whole) {

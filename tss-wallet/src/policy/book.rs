@@ -211,6 +211,20 @@ impl SpendBook {
         self.total_after(since, &self.released.conflicting_after(since).collect(), None)
     }
 
+    /// The fees of the transactions without payments within the budget's window, this request included; the error names what is
+    /// not known.
+    pub(super) fn fees_with(&self, facts: &Facts, spend: &Spend, budget: &Limit) -> Result<Amount, &'static str> {
+        let since = facts.block_time.ok_or(BLOCK_TIME)?.saturating_sub(budget.window_seconds);
+        let released = self.released.after(since).filter(|(request, _)| *request != facts.request);
+        let this = (spend.inputs.as_slice(), spend.outflow().ok_or(FEE)?);
+        Ok(total_of([this].into_iter().chain(without_payments(released.chain(self.held_beside(facts))))))
+    }
+
+    /// What counts against a fee budget with this window at a block time, before any further request.
+    pub fn fees_used(&self, block_time: u64, window_seconds: u64) -> Amount {
+        total_of(without_payments(self.released.after(block_time.saturating_sub(window_seconds))))
+    }
+
     /// The most that can confirm of what was signed after a block time. `this` is a further request with its coins and outflow.
     fn total_after(
         &self,
@@ -240,6 +254,15 @@ impl SpendBook {
         }
         requests
     }
+}
+
+/// The coins and the fee of each reservation that pays nobody.
+fn without_payments<'a>(
+    all: impl Iterator<Item = (RequestId, &'a Reservation)>,
+) -> impl Iterator<Item = (&'a [OutPoint], Amount)> {
+    let nobody = recipients_hash(&[]);
+    all.filter(move |(_, one)| one.recipients == nobody && !one.is_loose)
+        .map(|(_, one)| (one.inputs.as_slice(), one.outflow))
 }
 
 /// Coins that a spend excludes others by.

@@ -1,8 +1,13 @@
 //! All that an operator sets with one policy document.
 
-use super::{Policy, Restrictions};
+use std::collections::BTreeSet;
 
-/// A [`Policy`] with its restrictions and its loosening delay.
+use super::miss::ClosestRule;
+use super::rule::Fit;
+use super::{Action, Extensions, Facts, Policy, Restrictions, Rule, SpendBook, Verdict};
+use crate::ids::MemberId;
+
+/// A [`Policy`] with its restrictions, its loosening delay and its extensions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct FullPolicy {
@@ -10,12 +15,45 @@ pub struct FullPolicy {
     pub restrictions: Restrictions,
     /// How long a change that [loosens](Self::loosenings_on) this policy waits. 0 if it does not wait.
     pub loosening_delay_seconds: u64,
+    pub extensions: Extensions,
 }
 
 impl FullPolicy {
-    /// Puts the parts together.
+    /// Puts the parts together, without extensions.
     #[must_use]
     pub const fn new(policy: Policy, restrictions: Restrictions, loosening_delay_seconds: u64) -> Self {
-        Self { policy, restrictions, loosening_delay_seconds }
+        Self { policy, restrictions, loosening_delay_seconds, extensions: Extensions::NONE }
+    }
+
+    /// The same policy with these extensions.
+    #[must_use]
+    pub fn with_extensions(self, extensions: Extensions) -> Self {
+        Self { extensions, ..self }
+    }
+
+    /// [`Policy::judge`] with the extensions.
+    pub fn judge(&self, facts: &Facts, book: &SpendBook) -> Verdict {
+        self.policy.judge_with(&self.extensions, facts, book)
+    }
+
+    /// [`Policy::memory_seconds`] with the extensions.
+    pub fn memory_seconds(&self) -> Option<u64> {
+        self.policy.memory_with(&self.extensions)
+    }
+
+    /// [`ApprovalRules::operators_for`](super::ApprovalRules::operators_for) with the extensions.
+    pub fn operators_for(&self, me: MemberId, facts: &Facts, book: &SpendBook) -> BTreeSet<MemberId> {
+        self.restrictions.approvals.operators_with(me, &self.policy, &self.extensions, facts, book)
+    }
+
+    /// For a request that no rule allows: the rule whose conditions it gets furthest through. Of equals it is the last, since later
+    /// rules usually allow more. `None` if every rule refuses.
+    pub fn closest_rule(&self, facts: &Facts, book: &SpendBook) -> Option<ClosestRule> {
+        let missed = |rule: &Rule| match rule.fits(&self.extensions, facts, book) {
+            Ok(Fit::No(miss) | Fit::InPart(miss)) => Some(ClosestRule { name: rule.name.clone(), miss }),
+            Ok(Fit::Whole) | Err(_) => None,
+        };
+        let allowing = self.policy.rules.iter().filter(|rule| rule.action != Action::Refuse);
+        allowing.filter_map(missed).max_by_key(|closest| closest.miss.closeness())
     }
 }

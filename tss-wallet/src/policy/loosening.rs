@@ -7,7 +7,8 @@ mod overlap;
 
 use self::overlap::{FullRule, implies};
 use super::approvals::UNNAMED;
-use super::{Action, ApprovalRules, Conditions, CrossScheme, FullPolicy, Limit, MAX_LIMITS, Policy, Restrictions};
+use super::text::{duration, hours_text, limit_text};
+use super::{Action, ApprovalRules, CrossScheme, Extensions, FullPolicy, Limit, MAX_LIMITS, Policy, Restrictions};
 use crate::ids::MemberId;
 use crate::wallet::spend::fees::{FeeRate, money};
 
@@ -55,7 +56,8 @@ impl FullPolicy {
             CrossScheme::Refused => CrossScheme::Refused,
         };
         let delay_seconds = self.loosening_delay_seconds.max(new.loosening_delay_seconds);
-        Self::new(policy, Restrictions { approvals, cross_scheme }, delay_seconds)
+        let extensions = Extensions { fee_budgets: ruling.extensions.fee_budgets.clone() };
+        Self::new(policy, Restrictions { approvals, cross_scheme }, delay_seconds).with_extensions(extensions)
     }
 }
 
@@ -73,8 +75,8 @@ fn both_limits(old: &[Limit], new: &[Limit]) -> Vec<Limit> {
 }
 
 fn weakened_guards(
-    FullPolicy { policy: old, restrictions: old_restrictions, loosening_delay_seconds: old_delay }: &FullPolicy,
-    FullPolicy { policy: new, restrictions: new_restrictions, loosening_delay_seconds: new_delay }: &FullPolicy,
+    FullPolicy { policy: old, restrictions: old_restrictions, loosening_delay_seconds: old_delay, .. }: &FullPolicy,
+    FullPolicy { policy: new, restrictions: new_restrictions, loosening_delay_seconds: new_delay, .. }: &FullPolicy,
 ) -> Vec<String> {
     let Restrictions { approvals: old_approvals, cross_scheme: old_schemes } = old_restrictions;
     let Restrictions { approvals: new_approvals, cross_scheme: new_schemes } = new_restrictions;
@@ -127,7 +129,7 @@ fn widened_rules(
     let scope = |full: &FullRule<'_>| {
         // "Asks you" names this member already.
         let named = full.operators.iter().filter(|member| full.rule.action != Action::Ask || **member != me);
-        let (scope, names) = (scope(&full.rule.conditions), Vec::from_iter(named.map(peerid_of)));
+        let (scope, names) = (scope(full), Vec::from_iter(named.map(peerid_of)));
         if names.is_empty() { scope } else { format!("{scope}, only with the approval of {}", names.join(" and ")) }
     };
     let [old, new] = [old, new].map(|full| FullRule::all(full, me));
@@ -191,8 +193,8 @@ fn widening<'a>(old: &'a [FullRule<'a>], earlier: &[FullRule<'_>], new: &FullRul
     Some(Widening::Uncovered)
 }
 
-fn scope(conditions: &Conditions) -> String {
-    let clock = |minute: u16| format!("{:02}:{:02}", minute / 60, minute % 60);
+fn scope(full: &FullRule<'_>) -> String {
+    let conditions = &full.rule.conditions;
     let parts = [
         Some(
             conditions
@@ -204,20 +206,11 @@ fn scope(conditions: &Conditions) -> String {
             if names.is_empty() { "to the wallet's own change".to_owned() } else { format!("to {}", names.join(", ")) }
         })),
         conditions.limit.as_ref().map(|limit| format!("within {}", limit_text(limit))),
-        conditions.hours.map(|hours| format!("from {} to {} UTC", clock(hours.from_minute), clock(hours.to_minute))),
+        full.fee_budget.map(|budget| format!("for fees of up to {}", limit_text(budget))),
+        conditions.hours.map(hours_text),
         conditions.coordinators.as_ref().map(|list| format!("when one of {} listed members asks", list.len())),
     ];
     parts.into_iter().flatten().collect::<Vec<_>>().join(" ")
-}
-
-fn limit_text(limit: &Limit) -> String {
-    format!("{} BTC in {}", money(limit.amount), duration(limit.window_seconds))
-}
-
-fn duration(seconds: u64) -> String {
-    let units = [(86_400, "day"), (3_600, "hour")];
-    let (length, unit) = units.into_iter().find(|(length, _)| seconds.is_multiple_of(*length)).unwrap_or((1, "second"));
-    format!("{} {unit}{}", seconds / length, if seconds == length { "" } else { "s" })
 }
 
 #[cfg(test)]
@@ -226,7 +219,7 @@ mod tests {
     use bitcoin::{Amount, Network};
 
     use super::*;
-    use crate::policy::{Destination, Hours, Rule};
+    use crate::policy::{Conditions, Destination, Hours, Rule};
 
     const SUPPLIER: &str = "bcrt1qqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqdku202";
 

@@ -5,12 +5,13 @@ use std::collections::BTreeSet;
 use bitcoin::{Amount, Network, Script, ScriptBuf};
 use serde::{Deserialize, Serialize};
 
+use super::miss::Miss;
 use super::recipient::{DestinationError, Recipient};
-use super::{Facts, Limit, Spend, SpendBook, Subject, TIME_OF_DAY};
+use super::{Extensions, Facts, Limit, Spend, SpendBook, Subject, TIME_OF_DAY};
 use crate::ids::MemberId;
 
 /// A fee up to this never keeps a rule from matching, so that small payments pass when fees are high.
-const ORDINARY_FEE: Amount = Amount::from_sat(100_000);
+pub(super) const ORDINARY_FEE: Amount = Amount::from_sat(100_000);
 
 /// What follows when a rule fits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -103,62 +104,84 @@ pub struct Rule {
 /// How far the conditions of a rule hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Fit {
-    No,
+    No(Miss),
     /// The rule asks, and covers some of what the transaction spends.
-    InPart,
+    InPart(Miss),
     Whole,
 }
 
 impl Rule {
     /// Whether all conditions hold; the error names what is not known.
-    pub(super) fn fits(&self, facts: &Facts, book: &SpendBook) -> Result<Fit, &'static str> {
-        self.fits_as(self.action, facts, book)
+    pub(super) fn fits(&self, extensions: &Extensions, facts: &Facts, book: &SpendBook) -> Result<Fit, &'static str> {
+        self.fits_as(self.action, extensions, facts, book)
     }
 
     /// How far the conditions would hold if the rule had this action, which decides how its recipients are matched.
-    pub(super) fn fits_as(&self, action: Action, facts: &Facts, book: &SpendBook) -> Result<Fit, &'static str> {
+    pub(super) fn fits_as(
+        &self,
+        action: Action,
+        extensions: &Extensions,
+        facts: &Facts,
+        book: &SpendBook,
+    ) -> Result<Fit, &'static str> {
         let Conditions { max_amount, recipients, coordinators, hours, limit } = &self.conditions;
         if coordinators.as_ref().is_some_and(|list| !list.contains(&facts.coordinator)) {
-            return Ok(Fit::No);
+            return Ok(Fit::No(Miss::Coordinators));
         }
-        if let Some(hours) = hours
-            && !hours.hold(facts.time_of_day.ok_or(TIME_OF_DAY)?)
-        {
-            return Ok(Fit::No);
-        }
+        let closed = match hours {
+            Some(hours) if !hours.hold(facts.time_of_day.ok_or(TIME_OF_DAY)?) => Some(Fit::No(Miss::Hours(*hours))),
+            _ => None,
+        };
         let spend = match &facts.subject {
             Subject::Transaction(spend) => spend,
             Subject::Message if max_amount.is_none() && recipients.is_none() && limit.is_none() => {
-                return Ok(Fit::Whole);
+                return Ok(closed.unwrap_or(Fit::Whole));
             }
-            Subject::Message => return Ok(Fit::No),
+            Subject::Message => return Ok(Fit::No(Miss::NoTransaction)),
         };
-        let fit = match (recipients.as_ref().map_or(Fit::Whole, |list| Self::pays(action, list, spend)), action) {
-            (Fit::Whole, Action::Sign) if !self.covers_fee(spend) => Fit::No,
-            (Fit::Whole, Action::Ask) if !self.covers_fee(spend) => Fit::InPart,
-            (fit, _) => fit,
-        };
-        if fit == Fit::No || max_amount.is_some_and(|most| spend.amount() > most) {
-            return Ok(Fit::No);
+        let mut fit = recipients.as_ref().map_or(Fit::Whole, |list| Self::pays(action, list, spend));
+        if matches!(fit, Fit::No(_)) {
+            return Ok(fit);
         }
-        match limit {
-            Some(limit) if book.total_with(facts, spend, limit)? > limit.amount => Ok(Fit::No),
-            _ => Ok(fit),
+        if let Some(closed) = closed {
+            return Ok(closed);
         }
+        if let Some(most) = max_amount.filter(|most| spend.amount() > *most) {
+            return Ok(Fit::No(Miss::Amount { amount: spend.amount(), most }));
+        }
+        let budget = extensions.budget_of(self);
+        match (self.uncovered_fee(spend).filter(|_| fit == Fit::Whole && budget.is_none()), action) {
+            (Some(miss), Action::Sign) => return Ok(Fit::No(miss)),
+            (Some(miss), Action::Ask) => fit = Fit::InPart(miss),
+            _ => {}
+        }
+        if let Some(&limit) = limit.as_ref() {
+            let total = book.total_with(facts, spend, &limit)?;
+            if total > limit.amount {
+                return Ok(Fit::No(Miss::Limit { total, limit }));
+            }
+        }
+        if let Some(&budget) = budget {
+            let total = book.fees_with(facts, spend, &budget)?;
+            if total > budget.amount {
+                return Ok(Fit::No(Miss::FeeBudget { total, budget }));
+            }
+        }
+        Ok(fit)
     }
 
-    /// Whether the fee is incidental to the payments that the rule allows. Miners are on no allow-list, and must not get more
+    /// Why the fee is not incidental to the payments that the rule allows. Miners are on no allow-list, and must not get more
     /// than a recipient could. An empty list is a rule about transactions without payments.
-    fn covers_fee(&self, spend: &Spend) -> bool {
+    fn uncovered_fee(&self, spend: &Spend) -> Option<Miss> {
         let most = match (&self.conditions.recipients, self.conditions.max_amount) {
             (Some(list), _) if self.action == Action::Sign && !list.is_empty() && spend.recipients.is_empty() => {
-                return false;
+                return Some(Miss::Recipients);
             }
             (Some(_), _) => spend.amount(),
-            (None, Some(most)) => most,
-            (None, None) => return true,
+            (None, most) => most?,
         };
-        spend.most_fee().is_some_and(|fee| fee <= most.max(ORDINARY_FEE))
+        let (fee, most) = (spend.most_fee(), most.max(ORDINARY_FEE));
+        fee.is_none_or(|fee| fee > most).then_some(Miss::Fee { fee, most })
     }
 
     /// How far a spend goes to these. What is exposed may go to anybody.
@@ -168,9 +191,9 @@ impl Rule {
         let (all, any) = (!is_exposed && listed().all(|is| is), is_exposed || listed().any(|is| is));
         match action {
             Action::Sign | Action::Ask if all => Fit::Whole,
-            Action::Ask if any => Fit::InPart,
+            Action::Ask if any => Fit::InPart(Miss::Recipients),
             Action::Refuse if any => Fit::Whole,
-            _ => Fit::No,
+            _ => Fit::No(Miss::Recipients),
         }
     }
 }

@@ -368,7 +368,9 @@ impl Wallet {
         if !known && !mine && !self.ledger.is_from_me(tx, &self.keys) {
             return Ok(Vec::new());
         }
-        self.put_tx(tx, state, arrival, touched)
+        let mut writes = self.put_tx(tx, state, arrival, touched)?;
+        writes.extend(self.note_fallback_spend(tx, arrival)?);
+        Ok(writes)
     }
 
     pub(super) fn put_tx(

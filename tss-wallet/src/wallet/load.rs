@@ -108,6 +108,7 @@ impl Wallet {
             best_block,
             gaps: Gaps::load(&rows)?,
             notices: Default::default(),
+            fallback_spends: super::fallback_spends::load(&rows)?,
             scanning: None,
             kept_balances: RefCell::default(),
             unwritten: Vec::new(),

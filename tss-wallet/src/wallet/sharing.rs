@@ -279,6 +279,7 @@ impl Wallet {
         self.ledger.mark_conflicts_of(tx, &position);
         let arrival = Arrival::Rescan { now, block_time_max: position.time };
         let mut writes = self.put_tx(tx, TxState::Confirmed(position), arrival, &mut touched)?;
+        writes.extend(self.note_fallback_spend(tx, arrival)?);
         touched.extend(self.ledger.drop_mempool_conflicts(tx, txid));
         // A transaction that spends this one may have arrived first.
         let coins =

@@ -97,7 +97,8 @@ fn a_weight_limit_is_met_if_any_selection_meets_it() {
 #[test]
 fn a_script_is_spent_whole_if_that_costs_little_more() {
     let (mut scene, _) = with_coins(AddressType::Bech32, &[BTC, BTC]);
-    for (extra, inputs) in [(20 * 68 - 1, 1), (20 * 68, 2)] {
+    // With one input the transaction has 141 vbytes, and with two it has 208.
+    for (extra, inputs) in [(20 * 67 - 1, 1), (20 * 67, 2)] {
         let mut preferences = Preferences::default();
         preferences.max_grouping_fee = Some(Amount::from_sat(extra));
         let params = SpendParams { change: ChangeSpec::default(), ..payment(BTC / 2, 20) };

@@ -1,11 +1,11 @@
 //! The rows and facts of required approvals, and of the users behind a request.
 
 use keyless_golden::check;
-use tss_wallet::policy::{ApprovalRules, CrossScheme, FullPolicy, Policy, Restrictions};
+use tss_wallet::policy::{ApprovalRules, CrossScheme, Extensions, FullPolicy, Limit, Policy, Restrictions};
 
 use crate::golden::member;
 use crate::schema::approval::{Approval, Membership, Users};
-use crate::schema::keys::{DELAYED_POLICY, RESTRICTED_POLICY, SCHEDULED_POLICY};
+use crate::schema::keys::{DELAYED_POLICY, FULL_POLICY, RESTRICTED_POLICY, SCHEDULED_FULL_POLICY, SCHEDULED_POLICY};
 use crate::schema::records::{PolicyRow, ScheduledPolicy, VersionedPolicy};
 use crate::wire::course::{ANSWERING_USER, ASKING_USER, COMMENT};
 
@@ -53,5 +53,17 @@ fn delayed_and_scheduled_policies_match_the_golden_bytes() {
         golden.value("delayed", &next);
         golden.bytes("scheduled-key", SCHEDULED_POLICY);
         golden.value("scheduled", &ScheduledPolicy { effective: 1_700_000_000, description: "text".to_owned(), next });
+    });
+}
+
+#[test]
+fn the_named_fields_of_a_policy_match_the_golden_bytes() {
+    check("policy-fields", |golden| {
+        let mut extensions = Extensions::default();
+        let budget = Limit { amount: bitcoin::Amount::from_sat(1_000_000), window_seconds: 2_592_000 };
+        extensions.fee_budgets.insert("upkeep".to_owned(), budget);
+        let row = PolicyRow::new(3, FullPolicy::new(Policy::strict(), Restrictions::default(), 0));
+        golden.bytes("keys", &[FULL_POLICY, SCHEDULED_FULL_POLICY].concat());
+        golden.value("fee-budget", &(row, extensions.to_fields().unwrap()));
     });
 }

@@ -42,12 +42,16 @@ pub const GOSSIPED_PAYMENTS_PREFIX: &[u8] = b"hearsay/";
 // Policy
 
 pub const POLICY: &[u8] = b"policy";
-/// A policy with its restrictions. `POLICY` then has the same version and no policy, so that a release which would ignore them
-/// signs nothing.
+/// A policy with any further setting, followed by its named fields. `POLICY` then has the same version and no policy, so that a
+/// release which would ignore a setting signs nothing.
+pub const FULL_POLICY: &[u8] = b"policy-with-fields";
+/// A looser policy that waits for the delay, followed by its named fields.
+pub const SCHEDULED_FULL_POLICY: &[u8] = b"policy-scheduled-with-fields";
+/// Releases up to 0.3.0 wrote this row for a policy with restrictions.
 pub const RESTRICTED_POLICY: &[u8] = b"policy-with-approvals";
-/// A policy with a loosening delay. It takes the place of `RESTRICTED_POLICY`, for the same reason.
+/// Release 0.3.0 wrote this row for a policy with a loosening delay.
 pub const DELAYED_POLICY: &[u8] = b"policy-with-delay";
-/// A looser policy that waits for the delay.
+/// Release 0.3.0 wrote this row for a looser policy that waits for the delay.
 pub const SCHEDULED_POLICY: &[u8] = b"policy-scheduled";
 /// The version of the last policy that tightened the one before it.
 pub const POLICY_TIGHTENED: &[u8] = b"policy-tightened";

@@ -22,6 +22,7 @@ pub struct VersionedPolicy {
 
 impl VersionedPolicy {
     /// The fields of the row of a policy with restrictions.
+    #[cfg(test)]
     pub(crate) fn with<'a>(&'a self, restrictions: &'a Restrictions) -> impl Serialize + 'a {
         (self, &restrictions.approvals, restrictions.cross_scheme)
     }
@@ -34,7 +35,7 @@ impl VersionedPolicy {
     }
 }
 
-/// A policy with all its settings.
+/// A policy with all its settings but the named fields.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PolicyRow {
     pub version: u64,

@@ -25,7 +25,7 @@ use std::sync::Arc;
 use bitcoin::{Amount, Network, OutPoint};
 use parking_lot::{Mutex, MutexGuard};
 use tss_wallet::audit::{self, AuditError, Entry, Head};
-use tss_wallet::policy::{Denial, Facts, Policy, Reservation, Restrictions, SpendBook};
+use tss_wallet::policy::{ClosestRule, Denial, Facts, FullPolicy, Reservation, Restrictions, SpendBook};
 use tss_wallet::store::{Batch, Sync};
 use tss_wallet::{Family, MemberId, WalletDb};
 
@@ -33,13 +33,14 @@ use crate::env::{Instant, caller};
 use crate::error::state::{GuardError, StateError};
 use crate::schema::counter::OwnCounter;
 use crate::schema::keys::{AUDIT_HEAD, SPEND_PREFIX};
-use crate::schema::records::{ScheduledPolicy, VersionedPolicy};
+use crate::schema::records::VersionedPolicy;
 use crate::schema::rows::encode;
 use crate::share::approvals::{Approvals, Asked};
 use crate::share::enforcer::decision::check_still_allowed;
 use crate::share::enforcer::log_limits::{Decided, LogLimits};
 use crate::share::enforcer::old_state::PolicyTrust;
 use crate::share::enforcer::participants::Participants;
+use crate::share::enforcer::policy_rows::Scheduled;
 use crate::wire::refusal::Refusal;
 
 /// This member's decision on a signing request.
@@ -61,10 +62,10 @@ pub enum Decision {
 }
 
 pub(crate) struct State {
-    pub policy: VersionedPolicy,
-    pub restrictions: Restrictions,
-    loosening_delay_seconds: u64,
-    scheduled: Option<ScheduledPolicy>,
+    /// How often a policy was set.
+    pub version: u64,
+    pub policy: Option<FullPolicy>,
+    scheduled: Option<Scheduled>,
     policy_trust: PolicyTrust,
     pub book: SpendBook,
     pub head: Head,
@@ -78,6 +79,20 @@ pub(crate) struct State {
     refusals: LogLimits,
     /// The latest requests whose wait for other members' approvals is in the audit log.
     awaiting: VecDeque<[u8; 32]>,
+}
+
+impl State {
+    fn versioned(&self) -> VersionedPolicy {
+        VersionedPolicy { version: self.version, policy: self.policy.as_ref().map(|full| full.policy.clone()) }
+    }
+
+    fn wants_distinct_approver(&self) -> bool {
+        self.policy.as_ref().is_some_and(|full| full.restrictions.approvals.distinct_approver)
+    }
+
+    fn closest_rule(&self, facts: &Facts) -> Option<ClosestRule> {
+        self.policy.as_ref()?.closest_rule(facts, &self.book)
+    }
 }
 
 /// The policy enforcer of one share.
@@ -102,8 +117,8 @@ impl PolicyEnforcer {
     /// Loads the stored state. An empty database yields the state of a new wallet.
     pub fn open(db: Arc<WalletDb>, network: Network) -> Result<Self, StateError> {
         let damaged = |error: GuardError| StateError::Guard(db.path().to_owned(), error);
-        let (policy, restrictions, loosening_delay_seconds) = policy_rows::read(&db, network)?;
-        let scheduled = policy_rows::read_scheduled(&db, policy.version)?;
+        let (version, policy) = policy_rows::read(&db, network)?;
+        let scheduled = policy_rows::read_scheduled(&db, version)?;
         let mut book = SpendBook::default();
         for (key, value) in db.rows_with_prefix(Family::Claims, SPEND_PREFIX)? {
             let request = key.strip_prefix(SPEND_PREFIX).and_then(|key| <[u8; 32]>::try_from(key).ok());
@@ -132,9 +147,8 @@ impl PolicyEnforcer {
         let (counter_replies, refusals) = (BTreeMap::new(), LogLimits::default());
         let awaiting = VecDeque::new();
         let state = State {
+            version,
             policy,
-            restrictions,
-            loosening_delay_seconds,
             scheduled,
             policy_trust: PolicyTrust::read(&db)?,
             book,
@@ -160,35 +174,57 @@ impl PolicyEnforcer {
     }
 
     pub fn policy(&self) -> VersionedPolicy {
+        self.state().versioned()
+    }
+
+    /// The policy in force with all its settings.
+    pub fn full_policy(&self) -> Option<FullPolicy> {
         self.state().policy.clone()
     }
 
     /// 0 until the operator sets a policy.
     pub(crate) fn policy_version(&self) -> u64 {
-        self.state().policy.version
+        self.state().version
     }
 
     /// The policy with its restrictions, and what counts against each of its limits' windows at a block time.
     pub fn policy_status(&self, block_time: u64) -> (VersionedPolicy, Restrictions, BTreeMap<u64, Amount>) {
         let state = self.state();
-        let windows = state.policy.policy.iter().flat_map(Policy::all_limits).map(|limit| limit.window_seconds);
+        let windows = state.policy.iter().flat_map(|full| full.policy.all_limits()).map(|limit| limit.window_seconds);
         let used = windows.map(|seconds| (seconds, state.book.used(block_time, seconds))).collect();
-        (state.policy.clone(), state.restrictions.clone(), used)
+        (state.versioned(), state.policy.as_ref().map(|full| full.restrictions.clone()).unwrap_or_default(), used)
+    }
+
+    /// What counts against each fee budget's window at a block time.
+    pub fn fees_used(&self, block_time: u64) -> BTreeMap<u64, Amount> {
+        let state = self.state();
+        let budgets = state.policy.iter().flat_map(|full| full.extensions.fee_budgets.values());
+        budgets.map(|budget| (budget.window_seconds, state.book.fees_used(block_time, budget.window_seconds))).collect()
     }
 
     /// Whether the policy requires this member's mempool to accept a transaction before it is signed.
     pub fn wants_acceptance(&self) -> bool {
-        self.state().policy.policy.as_ref().is_some_and(|policy| policy.test_acceptance)
+        self.state().policy.as_ref().is_some_and(|full| full.policy.test_acceptance)
     }
 
     /// Whether the policy has `distinct_approver`.
     pub fn wants_distinct_approver(&self) -> bool {
-        self.state().restrictions.approvals.distinct_approver
+        self.state().wants_distinct_approver()
     }
 
     /// Applies the policy's `cross_scheme` to a request's first input that a generated key would sign by the other scheme.
     pub fn check_schemes(&self, crossing: Option<u32>) -> Result<(), Refusal> {
-        self.state().restrictions.cross_scheme.check(crossing).map_err(Refusal::Policy)
+        let setting = self.state().policy.as_ref().map(|full| full.restrictions.cross_scheme).unwrap_or_default();
+        setting.check(crossing).map_err(Refusal::Policy)
+    }
+
+    /// Adds the closest rule to a denial that no rule allows a request. Only this member's own requests get the rule's figures.
+    pub(crate) fn explained(&self, denial: Denial, facts: &Facts, is_for_operator: bool) -> Denial {
+        match (denial == Denial::NoRule).then(|| self.state().closest_rule(facts)).flatten() {
+            Some(closest) if is_for_operator => closest.for_operator(),
+            Some(closest) => closest.for_coordinator(),
+            None => denial,
+        }
     }
 
     /// Adds an entry to a batch. An entry for something that a local user has caused names that user.
@@ -204,7 +240,7 @@ impl PolicyEnforcer {
     /// A coin that was already signed for in other transactions, so that the request would need operator approval.
     pub fn signed_for_others(&self, facts: &Facts) -> Option<OutPoint> {
         let state = self.state();
-        state.policy.policy.as_ref()?.signed_for_others(facts, &state.book)
+        state.policy.as_ref()?.policy.signed_for_others(facts, &state.book)
     }
 
     /// Ends a signing attempt and frees its reservation, unless a partial signature was released.
@@ -374,7 +410,7 @@ impl PolicyEnforcer {
 /// The reservation to record for a signed request, and its retention in seconds. `None` if no policy check would use
 /// it.
 fn reserve(state: &State, facts: &Facts) -> Option<(Reservation, u64)> {
-    let memory_seconds = state.policy.policy.as_ref()?.memory_seconds()?;
+    let memory_seconds = state.policy.as_ref()?.memory_seconds()?;
     Some((state.book.with_known(&facts.request, Reservation::of(facts)?), memory_seconds))
 }
 

@@ -22,6 +22,8 @@ pub struct Shares {
     /// Wallets that have not been loaded since they became active here.
     unloaded: Mutex<Vec<WalletId>>,
     pub(crate) closed: ClosedShares,
+    /// Held from the check of an idempotency key in related wallets until its payment is recorded.
+    pub(crate) recording_key: Mutex<()>,
 }
 
 impl Shares {

@@ -253,7 +253,9 @@ impl FeeBumper<'_> {
             }
         }
         if spend.recipients.is_empty() {
-            let amount = outputs.iter().try_fold(Amount::ZERO, |sum, output| sum.checked_add(output.value));
+            // Core starts from the outputs, which turns the old fee into change. That of a move would go to the retired key.
+            let funds = if is_move && request.outputs.is_empty() { &original.coins } else { outputs };
+            let amount = funds.iter().try_fold(Amount::ZERO, |sum, output| sum.checked_add(output.value));
             let (Some(script), Some(amount)) = (spend.change.script.take(), amount) else {
                 return Err(BumpError::NoRecipient);
             };

@@ -11,7 +11,8 @@
 //! - Only gossiped records ([`keyless_cosigner::share::gossiped`]) of absent members, or of members that lost their
 //!   disks, know the payment.
 //!
-//! A key that was used for a different payment is refused with that payment's txid.
+//! A key that was used for a different payment is refused with that payment's txid. So is a key that was used in a
+//! predecessor or a successor, with whose payment a new one could not conflict.
 
 use std::collections::{BTreeSet, HashSet};
 use std::time::Duration;
@@ -19,9 +20,11 @@ use std::time::Duration;
 use bitcoin::{Amount, OutPoint, Transaction, TxOut, Txid};
 use keyless_cosigner::QuorumError;
 use keyless_cosigner::env::{Instant, sleep};
+use keyless_cosigner::protocol::gossip::payments::coins_of;
 use keyless_cosigner::protocol::idempotency::{self, KeyLease};
+use keyless_cosigner::protocol::requests::record::under_key;
 use keyless_cosigner::schema::approval::{OPEN_SECONDS, OPEN_SECONDS_UNATTENDED};
-use keyless_cosigner::wire::idempotency::{PaymentClaim, unsigned_txid};
+use keyless_cosigner::wire::idempotency::{PaymentClaim, digest, unsigned_txid};
 use keyless_rpc::wallet::backend::{FeeReason, SendNote, Sent, SpendRequest};
 use tss_wallet::wallet::Wallet;
 use tss_wallet::wallet::record::TxRecord;
@@ -48,6 +51,13 @@ const ENDING_LAG: Duration = Duration::from_secs(3);
 pub enum SendError {
     #[error("Error: idempotency_key \"{key}\" belongs to another payment, {txid}")]
     KeyReused { key: String, txid: Txid },
+    /// `txid` is the payment there, if this node has it.
+    #[error(
+        "Error: idempotency_key \"{key}\" was used in the wallet \"{wallet}\", which holds the same treasury{}. Nothing \
+         was paid now. Repeat the call on that wallet, and use another key only if it has not paid",
+        .txid.map(|txid| format!(", for {txid}")).unwrap_or_default()
+    )]
+    UsedInRelative { key: String, wallet: String, txid: Option<Txid> },
     #[error(
         "Error: {witnesses} of the co-signers recorded {txid} as the payment of idempotency_key \"{key}\", but the \
          others have no record of it. Nothing was paid now: if that is not the payment, use another key"
@@ -118,6 +128,7 @@ impl IdempotentPayment<'_> {
             if let Some(txid) = self.find_payment(&lease).await? {
                 return already_paid(txid);
             }
+            self.check_unused_in_relatives()?;
             if lease.was_queued() {
                 self.check_not_withdrawn(payment).await.map_err(PaymentError::from)?;
             }
@@ -137,11 +148,33 @@ impl IdempotentPayment<'_> {
                         attempts < MAX_ATTEMPTS && lease.ask().await.is_ok() && *lease.claims() != before;
                     // Another member's payment may have arrived meanwhile.
                     if !has_new_claims && self.find_payment(&lease).await?.is_none() {
+                        self.check_unused_in_relatives()?;
                         return Err(error.into());
                     }
                 }
             }
         }
+    }
+
+    /// Fails if a payment was signed or waits under the key in a predecessor or a successor. An attempt that this wallet has begun
+    /// may go on.
+    fn check_unused_in_relatives(&self) -> Result<(), SendError> {
+        if self.keys.share_state.payments().payment(self.key).map_err(DatabaseError::from)?.is_some() {
+            return Ok(());
+        }
+        for relative in self.payer.lineage.relatives(self.keys) {
+            let (share_state, now) = (relative.share_state.as_ref(), self.payer.chain.now());
+            let signed = share_state.payments().payment(self.key).map_err(DatabaseError::from)?;
+            let mut coins = coins_of(share_state, &digest(self.key));
+            coins.extend(signed.into_iter().flat_map(|claim| claim.inputs));
+            let mut requests = under_key(share_state, self.key).into_iter().map(|record| record.at(share_state, now));
+            if coins.is_empty() && !requests.any(|record| record.state.is_waiting()) {
+                continue;
+            }
+            let txid = relative.ledger.and_then(|ledger| self.paid_with(&ledger.lock(), coins.into_iter()));
+            return Err(SendError::UsedInRelative { key: self.key.to_owned(), wallet: relative.name, txid });
+        }
+        Ok(())
     }
 
     /// A retry that was queued behind a request shares its rejection, abort or expiry.

@@ -30,6 +30,7 @@ use crate::broadcast::gate::withdrawal;
 use crate::chain_view::ChainView;
 use crate::database::DatabaseError;
 use crate::ledger::SharedLedger;
+use crate::lineage::Lineage;
 use crate::options::WalletOptions;
 use crate::payments::attempts::Attempts;
 use crate::payments::coin_wait::CoinWait;
@@ -67,6 +68,7 @@ pub(crate) struct Paid {
 pub(crate) struct Payer {
     pub ledger: Arc<SharedLedger>,
     pub quorum: Arc<QuorumAccess>,
+    pub lineage: Arc<Lineage>,
     pub chain: Arc<dyn ChainView>,
     pub options: Arc<WalletOptions>,
     pub signer: Arc<Signer>,

@@ -7,6 +7,7 @@ use keyless_cosigner::wire::warnings::RetiredFor;
 use keyless_rpc::wallet::backend::{Warning, WarningKind};
 
 use crate::ledger::SharedLedger;
+use crate::open_coins::{self, Tally};
 use crate::quorum::Keys;
 
 /// A smaller coin may not pay for its own move. If it counted, anyone could keep the warning on.
@@ -41,22 +42,11 @@ fn departed(keys: &Keys) -> Option<Warning> {
 /// A coin has moved only once its spend is confirmed: until then a holder of the old key could replace that.
 fn has_coins(ledger: &SharedLedger, keys: &Keys) -> Option<Warning> {
     let name = keys.successor_name()?;
-    let wallet = ledger.lock();
-    let (mut total, mut is_all_sent) = (Amount::ZERO, true);
-    for (coin, record) in wallet.ledger().open_coins().filter(|(_, record)| record.is_live()) {
-        if let Some(output) = record.tx.output.get(coin.vout as usize).filter(|output| output.value >= LEAST_COIN) {
-            total = total.checked_add(output.value).unwrap_or(Amount::MAX_MONEY);
-            is_all_sent &= wallet.ledger().is_spent(coin);
-        }
-    }
-    let message = format!("This retired wallet still holds {} BTC.", total.display_in(Denomination::Bitcoin));
-    let warning = (total > Amount::ZERO).then(|| Warning::new(WarningKind::RetiredHasCoins, message))?;
-    Some(if is_all_sent {
-        let warning = warning.explain(" The transactions that spend it are not confirmed yet. Speed them up");
-        warning.advise(" with bumpfee").explain(".")
-    } else {
-        warning.advise(&format!(" Move it to \"{name}\" with movecoins."))
-    })
+    let mut left = Tally::default();
+    open_coins::of(&ledger.lock()).filter(|coin| coin.amount >= LEAST_COIN).for_each(|coin| left.add(&coin));
+    let message = format!("This retired wallet still holds {} BTC.", left.amount.display_in(Denomination::Bitcoin));
+    let warning = (left.amount > Amount::ZERO).then(|| Warning::new(WarningKind::RetiredHasCoins, message))?;
+    Some(left.advise(warning, |warning| warning.advise(&format!(" Move it to \"{name}\" with movecoins."))))
 }
 
 /// The other members that have retired the wallet, unless this one has for the same successor.

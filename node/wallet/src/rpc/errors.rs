@@ -346,6 +346,7 @@ impl Code for SendError {
     fn code(&self) -> i32 {
         match self {
             Self::KeyReused { .. }
+            | Self::UsedInRelative { .. }
             | Self::TooFewWitnesses { .. }
             | Self::OnlyGossiped { .. }
             | Self::Conflicted { .. }

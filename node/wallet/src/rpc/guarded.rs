@@ -20,6 +20,7 @@ use tss_wallet::policy::{FullPolicy, Policy, Restrictions};
 use crate::approvals;
 use crate::database::DatabaseError;
 use crate::policy::local_cosigners;
+use crate::quorum::Keys;
 use crate::quorum::{NoKeysError, parse_member};
 use crate::rpc::changes::approval_request;
 use crate::rpc::handle::Handle;
@@ -49,6 +50,12 @@ fn policy_info(share_state: &EpochState, set: VersionedPolicy) -> PolicyInfo {
     PolicyInfo { version: set.version, policy: set.policy, members, threshold: share_state.threshold() }
 }
 
+/// The time by which limits are counted.
+fn block_time(keys: &Keys) -> u64 {
+    let chain = keys.quorum.core().chain();
+    chain.block_facts(&chain.tip().hash).map_or(0, |tip| tip.median_time.into())
+}
+
 #[async_trait]
 impl Guarded for Handle {
     fn signing_policy(&self) -> Result<PolicyInfo> {
@@ -58,9 +65,7 @@ impl Guarded for Handle {
 
     fn policy_status(&self) -> Result<PolicyStatus> {
         let keys = self.wallet.quorum.signing_keys()?;
-        let chain = keys.quorum.core().chain();
-        let block_time = chain.block_facts(&chain.tip().hash).map_or(0, |tip| tip.median_time.into());
-        let (set, restrictions, used) = keys.share_state.enforcer().policy_status(block_time);
+        let (set, restrictions, used) = keys.share_state.enforcer().policy_status(block_time(&keys));
         Ok(PolicyStatus { info: policy_info(&keys.share_state, set), restrictions, used })
     }
 
@@ -81,8 +86,11 @@ impl Guarded for Handle {
     }
 
     fn policy_delay(&self) -> Result<PolicyDelay> {
-        let mut delay = PolicyDelay::default();
-        (delay.seconds, delay.scheduled) = self.wallet.quorum.signing_keys()?.share_state.enforcer().policy_delay();
+        let (keys, mut delay) = (self.wallet.quorum.signing_keys()?, PolicyDelay::default());
+        let enforcer = keys.share_state.enforcer();
+        (delay.seconds, delay.scheduled) = enforcer.policy_delay();
+        delay.extensions = enforcer.full_policy().map(|full| full.extensions).unwrap_or_default();
+        delay.fees_used = enforcer.fees_used(block_time(&keys));
         Ok(delay)
     }
 
@@ -130,7 +138,7 @@ impl Guarded for Handle {
 
     fn approval_context(&self, id: &str) -> ApprovalContext {
         let request = self.wallet.keys().zip(<[u8; 32]>::from_hex(id).ok());
-        request.and_then(|(keys, request)| approval_context(&keys, &request, self.node.chain.now())).unwrap_or_default()
+        request.map(|(keys, request)| approval_context(&keys, &request, self.node.chain.now())).unwrap_or_default()
     }
 
     fn may_pay_twice(&self, tx: &Transaction) -> bool {

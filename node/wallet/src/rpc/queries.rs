@@ -2,10 +2,13 @@
 
 use bitcoin::hex::FromHex;
 use keyless_api::approvals::{NoteShown, ObstacleOf};
+use keyless_api::payments::UnconfirmedSpends;
+use keyless_api::quorum::{Relative, Relatives};
 use keyless_api::scans::{AcceptGap, CursorLimit};
 use keyless_rpc::wallet::backend::Asked;
 
 use crate::loaded_wallet::{LoadedWallet, NodeServices};
+use crate::open_coins;
 use crate::payments::parse_id;
 use crate::rpc::{cursor, obstacles, requests};
 
@@ -28,4 +31,15 @@ pub(super) async fn answer(wallet: &LoadedWallet, node: &NodeServices, asked: &m
 
     asked.on(async |CursorLimit(height)| Ok(cursor::limit(wallet, node, height).await)).await;
     asked.on(async |AcceptGap| cursor::accept_gap(wallet, node).await).await;
+    let relatives = async |Relatives| {
+        let found = wallet.keys().map(|keys| node.lineage.relatives(&keys)).unwrap_or_default().into_iter();
+        Ok(found.map(|other| Relative { name: other.name, is_predecessor: other.is_predecessor }).collect())
+    };
+    asked.on(relatives).await;
+    let unconfirmed_spends = async |UnconfirmedSpends { min_conf }| {
+        let ledger = wallet.wallet();
+        let due = open_coins::of(&ledger).filter(|coin| i64::from(coin.confirmations) >= min_conf);
+        Ok(due.filter_map(|coin| coin.spender).collect())
+    };
+    asked.on(unconfirmed_spends).await;
 }

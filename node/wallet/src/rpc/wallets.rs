@@ -127,7 +127,12 @@ impl Wallets for WalletManager {
 
     async fn freeze(&self, name: &str, reason: &str) -> Result<Vec<String>> {
         let (keys, reason) = (share_of(self, name)?, reason.to_owned());
-        blocking(&self.node.env, async move || Ok(freeze::freeze(&keys, &reason).await)).await
+        let lineage = Arc::clone(&self.node.lineage);
+        blocking(&self.node.env, async move || {
+            let members = freeze::freeze(&keys, &reason).await;
+            Ok([freeze::unfrozen_relatives(&lineage, &keys), members].concat())
+        })
+        .await
     }
 
     async fn unfreeze(&self, name: &str) -> Result<Vec<String>> {
@@ -141,7 +146,8 @@ impl Wallets for WalletManager {
             let Some(successor) = successor else { return retirement::undo(&old) };
             let new = this.loaded(&successor).ok_or(RetirementError::NotLoaded(successor))?;
             let destination = Destination::check(&old, &new.ledger, new.keys(), this.node.options.address_type)?;
-            retirement::retire(&old, &destination)
+            let loaded = this.registry.by_id(old.share_state.wallet());
+            retirement::retire(&old, loaded.as_ref().map(|loaded| loaded.ledger.as_ref()), &destination)
         })
         .await
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use async_trait::async_trait;
 use bitcoin::{Amount, Psbt, Transaction, Txid};
 use tss_wallet::MemberId;
-use tss_wallet::policy::{FullPolicy, Policy, Restrictions};
+use tss_wallet::policy::{Extensions, FullPolicy, Policy, Restrictions};
 
 use super::payments::{ApprovalContext, PaymentRecord};
 use super::{ApprovalRequest, Payment, PendingApproval, RequestCourse, Result};
@@ -31,7 +31,7 @@ pub struct PolicyStatus {
     pub used: BTreeMap<u64, Amount>,
 }
 
-/// The loosening delay of the policy in force.
+/// The loosening delay of the policy in force, and its settings that [`PolicyStatus`] has no field for.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PolicyDelay {
@@ -39,6 +39,16 @@ pub struct PolicyDelay {
     pub seconds: u64,
     /// The Unix time at which a looser policy takes effect, and that policy.
     pub scheduled: Option<(u64, FullPolicy)>,
+    pub extensions: Extensions,
+    /// What counts against a fee budget now, by the length of its window in seconds.
+    pub fees_used: BTreeMap<u64, Amount>,
+}
+
+impl PolicyDelay {
+    /// Completes a policy with these settings.
+    pub(crate) fn complete(&self, policy: Policy, restrictions: Restrictions) -> FullPolicy {
+        FullPolicy::new(policy, restrictions, self.seconds).with_extensions(self.extensions.clone())
+    }
 }
 
 /// `testsigningpolicy`.
@@ -125,6 +135,9 @@ pub trait Guarded: Send + Sync {
     async fn change_policy(&self, policy: FullPolicy) -> Result<u64> {
         if policy.loosening_delay_seconds > 0 {
             return Err(RpcError::wallet("Error: this wallet does not support loosening_delay"));
+        }
+        if !policy.extensions.is_empty() {
+            return Err(RpcError::wallet("Error: this wallet does not support fee_budget"));
         }
         self.set_restricted_policy(policy.policy, policy.restrictions).await
     }

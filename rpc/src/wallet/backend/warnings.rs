@@ -134,6 +134,12 @@ warnings! {
     FallbackNear = "fallback_near", Warning:
         "The fallback key can soon spend coins without the members."
         => "Restart the fallback's delay" ["renewcoins"];
+    FallbackSpent = "fallback_spent", Critical:
+        "The fallback key has spent coins without the members."
+        => "If that was not agreed, create a new wallet and retire this one for it" ["retirewallet", "<successor>"];
+    FallbackOrigin = "fallback_origin", Warning:
+        "The origin of a fallback key contradicts the key, so its holder may be unable to sign."
+        => "If the holder cannot sign, create a new wallet and retire this one for it" ["retirewallet", "<successor>"];
     FallbackUnexported = "fallback_unexported", Warning:
         "This member has made no current export for the fallback key's holder."
         => "Print the instructions for the fallback's holder" ["exportfallback"];

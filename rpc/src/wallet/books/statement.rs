@@ -5,10 +5,11 @@
 
 use std::ops::Range;
 
-use bitcoin::{Network, SignedAmount, Txid};
+use bitcoin::{Network, OutPoint, SignedAmount, Txid};
 use keyless_api::books::Statement;
 
 use super::dates;
+use super::moves::Moves;
 use super::summary::{Summary, can_confirm};
 use super::versions::Notes;
 use crate::amount;
@@ -67,13 +68,14 @@ impl Period {
     }
 
     /// The CSV, and the balance in its last row.
-    fn rows(&self, ledger: &dyn Ledger, network: Network) -> (String, SignedAmount) {
+    fn rows(&self, ledger: &dyn Ledger, moves: &Moves, network: Network) -> (String, SignedAmount) {
         let (mut csv, mut balance) = (HEADER.to_owned(), self.opening);
         for &(date, txid) in &self.transactions {
             let Some(summary) = Summary::of(ledger, txid) else { continue };
             let (date, notes) = (dates::text(date), Notes::of(ledger, txid, &summary.tx));
             let mut write = |kind: &str, address: &str, label: &str, vout: Option<u32>, change: SignedAmount| {
-                let texts = notes.comment().into_iter().chain(vout.and_then(|vout| notes.of_output(vout)));
+                let moved = vout.and_then(|vout| moves.note(OutPoint { txid, vout }, change.is_positive()));
+                let texts = moved.into_iter().chain(notes.comment()).chain(vout.and_then(|vout| notes.of_output(vout)));
                 let note = text_cell(&Vec::from_iter(texts).join(" / "));
                 balance += change;
                 let [change, balance] = [change, balance].map(|amount| amount::signed_to_value(amount).compact());
@@ -101,13 +103,17 @@ pub(super) async fn exporthistory(ctx: Ctx, args: Args) -> Result<Statement> {
     let times = dates::range(args.opt_str(0)?, args.opt_str(1)?)?;
     // Asked before and after, because a scan may begin or end meanwhile.
     let earlier_warning = wallet.balance_warning();
+    let moves = Moves::read(&ctx, wallet.as_ref()).await?;
     let statement = select::query(wallet.as_ref(), |ledger| {
         let period = Period::read(ledger, &times);
-        let (csv, closing_balance) = period.rows(ledger, network);
+        let (csv, closing_balance) = period.rows(ledger, &moves, network);
         let (opening_balance, unconfirmed) = (period.opening, period.unconfirmed);
         Statement { opening_balance, closing_balance, unconfirmed, csv, warnings: Vec::new() }
     })?;
-    Ok(Statement { warnings: Vec::from_iter(wallet.balance_warning().or(earlier_warning)), ..statement })
+    Ok(Statement {
+        warnings: Vec::from_iter(wallet.balance_warning().or(earlier_warning).into_iter().chain(moves.warnings)),
+        ..statement
+    })
 }
 
 #[cfg(test)]

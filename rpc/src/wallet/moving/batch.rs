@@ -12,6 +12,7 @@ const OVERHEAD_VBYTES: u64 = 56;
 /// The size behind the highest dust threshold of such an output.
 const DUST_VBYTES: u64 = 182;
 
+#[derive(Clone)]
 pub(super) struct Coin {
     pub outpoint: OutPoint,
     pub amount: Amount,
@@ -61,6 +62,10 @@ pub(super) struct Batch {
 }
 
 impl Batch {
+    pub fn total(&self) -> Amount {
+        self.coins.iter().map(|coin| coin.amount).sum()
+    }
+
     /// Takes the oldest coins. Small ones that cannot pay for a transaction together give way, or they would block all others.
     pub fn choose(mut free: Vec<Coin>, max_inputs: usize, rate: FeeRate, dust_rate: FeeRate) -> Self {
         let count = free.len();

@@ -96,6 +96,12 @@ impl Released {
         self.conflicting.range((Excluded((block_time, [u8::MAX; 32])), Unbounded)).map(|(_, request)| *request)
     }
 
+    /// The reservations after a block time, oldest first.
+    pub fn after(&self, block_time: u64) -> impl Iterator<Item = (RequestId, &Reservation)> {
+        let recent = self.by_time.range((Excluded((block_time, [u8::MAX; 32])), Unbounded));
+        recent.filter_map(|(_, request)| Some((*request, self.get(request)?)))
+    }
+
     /// The sum of all outflows after a block time, in satoshi.
     pub fn outflow_after(&self, block_time: u64) -> u128 {
         self.outflows.range((Excluded(block_time), Unbounded)).map(|(_, sum)| sum).sum()

@@ -7,15 +7,17 @@
 
 use std::collections::BTreeSet;
 
-use bitcoin::ScriptBuf;
+use bitcoin::{Amount, ScriptBuf};
 
 use crate::ids::MemberId;
+use crate::policy::rule::ORDINARY_FEE;
 use crate::policy::{Action, Conditions, Destination, FullPolicy, Hours, Limit, Rule};
 
 /// A rule with the members whose operators it needs.
 pub(super) struct FullRule<'a> {
     pub rule: &'a Rule,
     pub operators: BTreeSet<MemberId>,
+    pub fee_budget: Option<&'a Limit>,
     /// The scripts of its recipients, if it has that condition.
     scripts: Option<BTreeSet<&'a ScriptBuf>>,
 }
@@ -26,6 +28,7 @@ impl<'a> FullRule<'a> {
         let of = |rule: &'a Rule| Self {
             rule,
             operators: full.restrictions.approvals.operators_of(me, rule),
+            fee_budget: full.extensions.budget_of(rule),
             scripts: rule
                 .conditions
                 .recipients
@@ -74,7 +77,7 @@ impl<'a> FullRule<'a> {
     }
 
     /// For each condition of this rule, whether it holds for every request that `narrow` matches.
-    fn implied_conditions(&self, narrow: &Self) -> [bool; 5] {
+    fn implied_conditions(&self, narrow: &Self) -> [bool; 6] {
         fn within<T>(wide: Option<&T>, narrow: Option<&T>, holds: impl Fn(&T, &T) -> bool) -> bool {
             wide.is_none_or(|wide| narrow.is_some_and(|narrow| holds(wide, narrow)))
         }
@@ -90,7 +93,17 @@ impl<'a> FullRule<'a> {
                 minutes(*narrow).all(|minute| includes(*wide, minute))
             }),
             within(limit.as_ref(), other.limit.as_ref(), |wide, narrow| implies(narrow, wide)),
+            match (self.fee_budget, narrow.fee_budget) {
+                (None, Some(budget)) => self.allows_fee_without_payments(budget.amount),
+                (wide, narrow) => within(wide, narrow, |wide, narrow| implies(narrow, wide)),
+            },
         ]
+    }
+
+    /// Whether a transaction without payments can have this fee under a rule that has no fee budget.
+    fn allows_fee_without_payments(&self, fee: Amount) -> bool {
+        let most = if self.scripts.is_some() { Some(Amount::ZERO) } else { self.rule.conditions.max_amount };
+        self.refuses() || most.is_none_or(|most| fee <= most.max(ORDINARY_FEE))
     }
 }
 

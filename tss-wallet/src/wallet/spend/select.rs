@@ -21,8 +21,8 @@ use crate::wallet::keychain::AddressType;
 /// The least change worth having, and the most that is aimed at: Core's `CHANGE_LOWER` and `CHANGE_UPPER`.
 const CHANGE_LOWER_SAT: i64 = 50_000;
 const CHANGE_UPPER_SAT: i64 = 1_000_000;
-/// Attempts to consolidate while fees are low. With two, a payment has about as many inputs as in Core.
-const FILLS: usize = 2;
+/// Attempts to consolidate while fees are low. With fewer, payments consolidate less than Core's.
+const FILLS: usize = 3;
 
 /// What a selection must reach.
 #[derive(Debug, Clone, Copy)]
@@ -208,13 +208,18 @@ impl Selector<'_> {
     }
 }
 
-/// The cheapest selection that leaves the wanted change. Failing that, those that leave less, or none.
+/// The cheapest selection that leaves the wanted change, and one that leaves less if it may spare an input. Failing both, those
+/// that leave little or none.
 fn cheapest(pool: &Pool, aim: &Aim, limits: Limits) -> Vec<Subset> {
     let leaving = |change| pool.cheapest(aim.with_change(change), limits);
-    match leaving(aim.wanted_change).or_else(|| leaving(CHANGE_LOWER_SAT)) {
-        Some(subset) => vec![subset],
-        None => [leaving(aim.min_viable_change), pool.cheapest(aim.target, limits)].into_iter().flatten().collect(),
+    let mut found = Vec::from_iter(leaving(aim.wanted_change));
+    if found.first().is_none_or(|wanted| pool.ids(wanted).count() > 1) {
+        found.extend(leaving(CHANGE_LOWER_SAT));
     }
+    if found.is_empty() {
+        found.extend([leaving(aim.min_viable_change), pool.cheapest(aim.target, limits)].into_iter().flatten());
+    }
+    found
 }
 
 /// Keeps the best of the selections that it is shown.

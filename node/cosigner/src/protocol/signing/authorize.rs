@@ -22,7 +22,7 @@ use crate::error::state::StateError;
 use crate::protocol::retirement::{audit_entry, policy_facts};
 use crate::protocol::signing::tracker::next_repeat;
 use crate::protocol::signing::{attempt, finished, gate};
-use crate::protocol::{address_lease, idempotency, rollback};
+use crate::protocol::{address_lease, idempotency, lineage, rollback};
 use crate::session::messenger::Messenger;
 use crate::session::table::Sessions;
 use crate::share::enforcer::{Decision, PolicyEnforcer};
@@ -78,6 +78,7 @@ pub async fn decide(
 ) -> Result<Allowed, Refusal> {
     let entry = audit_entry(cx, share_state, asking, checked);
     let log = |refusal: &Refusal| refused(share_state, entry.clone(), refusal);
+    lineage::check_key_unused(cx.shares, share_state, checked).inspect_err(log)?;
     let acceptable_at = ready(cx.transport(), share_state, checked).await.inspect_err(log)?;
     let facts = policy_facts(cx, share_state, asking.coordinator, checked);
     let who = gate::pass(cx, share_state, asking, checked, &facts).inspect_err(log)?;
@@ -110,7 +111,9 @@ pub(super) fn refusal_for(
     decision: Decision,
 ) -> Refusal {
     match decision {
-        Decision::Refuse(denial) => Refusal::Policy(denial),
+        Decision::Refuse(denial) => {
+            Refusal::Policy(share_state.enforcer().explained(denial, facts, facts.coordinator == me))
+        }
         Decision::Crowded => Refusal::TooManyApprovals,
         Decision::Awaits(members) => Refusal::AwaitsApproval(members),
         Decision::Sign { .. } | Decision::Repeated => Refusal::NeedsApproval,
@@ -206,6 +209,8 @@ async fn check_before_release(
     let settled = if allowed.logged || is_synced { enforcer.sync_up_to(allowed.count) } else { enforcer.sync() };
     settled.map_err(|error| Refusal::Storage(error.to_string()))?;
     let Some((name, txid)) = &checked.named else { return Ok(()) };
+    let _recording = shares.recording_key.lock();
+    lineage::check_key_unused(shares, share_state, checked)?;
     match share_state.payments().remember_payment(name, *txid, &checked.own) {
         Ok(true) => Ok(()),
         Ok(false) => Err(Refusal::OtherTransaction),
@@ -276,7 +281,11 @@ pub async fn dry_run(
     };
     let (enforcer, facts) = (share_state.enforcer(), policy_facts(cx, share_state, coordinator, checked));
     let who = gate::pass(cx, share_state, &asking, checked, &facts)?;
-    Ok((enforcer.dry_run(&facts, &who, cx.chain.now()), enforcer.lacking_approvals(&facts, &who)))
+    let verdict = match enforcer.dry_run(&facts, &who, cx.chain.now()) {
+        Verdict::Refuse(denial) => Verdict::Refuse(enforcer.explained(denial, &facts, true)),
+        verdict => verdict,
+    };
+    Ok((verdict, enforcer.lacking_approvals(&facts, &who)))
 }
 
 /// Waits until the decisions are on disk. Releasing a partial signature waits for this too; a caller with idle time can

@@ -94,7 +94,7 @@ impl PolicyEnforcer {
 
     /// The current user, if the policy needs distinct approvers and the user is among those who approved on other members.
     pub fn repeated_approver(&self, others: &BTreeSet<String>) -> Option<String> {
-        caller::user().filter(|user| others.contains(user) && self.state().restrictions.approvals.distinct_approver)
+        caller::user().filter(|user| others.contains(user) && self.wants_distinct_approver())
     }
 
     /// Durably forgets the operator's rejection, so that the same request would be put to the operator again. Returns false
@@ -196,7 +196,7 @@ impl PolicyEnforcer {
         let mut state = self.state();
         let row = state.approvals.waiting(request, &answer, now)?;
         let users = Users { answered: caller::user(), ..row.users.clone() };
-        let needs_another = answer == Answer::Approved && state.restrictions.approvals.distinct_approver;
+        let needs_another = answer == Answer::Approved && state.wants_distinct_approver();
         if let Some(user) = users.answered.as_ref().filter(|user| needs_another && users.asked.contains(user)) {
             return Err(AnswerError::OwnRequest(user.clone()));
         }

@@ -109,7 +109,11 @@ impl PolicyEnforcer {
         let (decision, reason) = match with_answer(state, facts, who, verdict, entry.time) {
             (Verdict::Sign { rule }, false) => (SIGN, format!("rule \"{rule}\"")),
             (Verdict::Sign { rule }, true) => (SIGN, format!("approved by the operator, rule \"{rule}\"")),
-            (Verdict::Refuse(denial), _) => (Decision::Refuse(denial.clone()), denial.to_string()),
+            (Verdict::Refuse(denial), _) => {
+                let closest = (denial == Denial::NoRule).then(|| state.closest_rule(facts)).flatten();
+                let reason = closest.map_or_else(|| denial.to_string(), |closest| closest.for_operator().to_string());
+                (Decision::Refuse(denial), reason)
+            }
             (Verdict::Ask { rule, why }, _) => {
                 let concerns = concerns_of(who, why);
                 let shown = Vec::from_iter(concerns.iter().map(Concern::to_string)).join("; ");
@@ -182,7 +186,7 @@ fn begins_to_wait(state: &mut State, request: [u8; 32]) -> bool {
 }
 
 fn judge(state: &State, facts: &Facts) -> Verdict {
-    match &state.policy.policy {
+    match &state.policy {
         Some(policy) => policy.judge(facts, &state.book),
         None => Verdict::Refuse(Denial::NoPolicy),
     }
@@ -192,12 +196,12 @@ fn judge(state: &State, facts: &Facts) -> Verdict {
 /// and as a request of the member that made it.
 fn evaluate(state: &State, facts: &Facts, who: &Participants) -> (Verdict, BTreeSet<MemberId>) {
     let refuse = |denial| (Verdict::Refuse(denial), BTreeSet::new());
-    let Some(policy) = &state.policy.policy else { return refuse(Denial::NoPolicy) };
+    let Some(policy) = &state.policy else { return refuse(Denial::NoPolicy) };
     let mut verdict = policy.judge(facts, &state.book);
-    let mut required = state.restrictions.approvals.operators_for(who.me, policy, facts, &state.book);
+    let mut required = policy.operators_for(who.me, facts, &state.book);
     if who.origin != facts.coordinator {
         let as_asked = Facts { coordinator: who.origin, ..facts.clone() };
-        required.extend(state.restrictions.approvals.operators_for(who.me, policy, &as_asked, &state.book));
+        required.extend(policy.operators_for(who.me, &as_asked, &state.book));
         verdict = match (verdict, policy.judge(&as_asked, &state.book)) {
             (doubting @ Verdict::Ask { why: Some(_), .. }, Verdict::Ask { .. }) => doubting,
             (stricter @ Verdict::Refuse(_), _) | (stricter, Verdict::Sign { .. }) | (_, stricter) => stricter,
@@ -209,7 +213,7 @@ fn evaluate(state: &State, facts: &Facts, who: &Participants) -> (Verdict, BTree
         (Verdict::Sign { rule }, true) => Verdict::Ask { rule, why: None },
         (verdict, _) => verdict,
     };
-    match required.iter().find_map(|member| who.obstacle(&state.restrictions.approvals, member, &required)) {
+    match required.iter().find_map(|member| who.obstacle(&policy.restrictions.approvals, member, &required)) {
         Some(denial) => refuse(denial),
         None => (verdict, required),
     }
@@ -237,8 +241,7 @@ fn approval_counts(state: &State, facts: &Facts, who: &Participants, doubt: Opti
         let has_another_part = |user: &String| {
             row.users.asked.contains(user) || who.user_on(&who.me) == Some(user) || who.has_approved_elsewhere(user)
         };
-        let is_void =
-            state.restrictions.approvals.distinct_approver && row.users.answered.as_ref().is_some_and(has_another_part);
+        let is_void = state.wants_distinct_approver() && row.users.answered.as_ref().is_some_and(has_another_part);
         !is_void && concerns_of(who, doubt).iter().all(|concern| row.shows(concern))
     })
 }

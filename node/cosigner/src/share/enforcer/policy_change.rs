@@ -10,9 +10,9 @@ use tss_wallet::{Family, MemberId, WalletDb};
 
 use crate::error::facts::FactError;
 use crate::error::state::StateError;
-use crate::schema::keys::{POLICY_TIGHTENED, SCHEDULED_POLICY};
-use crate::schema::records::{PolicyRow, ScheduledPolicy, VersionedPolicy};
+use crate::schema::keys::POLICY_TIGHTENED;
 use crate::schema::rows::{self, encoded};
+use crate::share::enforcer::policy_rows::Scheduled;
 use crate::share::enforcer::{PolicyEnforcer, State, policy_rows};
 use crate::wire::refusal::peer_name;
 use crate::wire::warnings::Loosening;
@@ -25,10 +25,6 @@ pub fn last_tightening(db: &WalletDb) -> Result<u64, StateError> {
     Ok(rows::get(db, "the policy's last tightening", POLICY_TIGHTENED)?.unwrap_or(0))
 }
 
-fn in_force(state: &State) -> Option<FullPolicy> {
-    Some(FullPolicy::new(state.policy.policy.clone()?, state.restrictions.clone(), state.loosening_delay_seconds))
-}
-
 fn entry(time: u64, outcome: &str, detail: String) -> Entry {
     let outcome = outcome.to_owned();
     Entry { time, kind: Kind::Policy, request: None, session: None, member: None, txid: None, outcome, detail }
@@ -39,8 +35,8 @@ impl PolicyEnforcer {
     pub fn policy_delay(&self) -> (u64, Option<(u64, FullPolicy)>) {
         let state = self.state();
         (
-            state.loosening_delay_seconds,
-            state.scheduled.as_ref().map(|scheduled| (scheduled.effective, scheduled.next.full())),
+            state.policy.as_ref().map_or(0, |full| full.loosening_delay_seconds),
+            state.scheduled.as_ref().map(|scheduled| (scheduled.effective, scheduled.next.clone())),
         )
     }
 
@@ -68,7 +64,7 @@ impl PolicyEnforcer {
         let _changing = self.changing_policy.lock();
         let version = self.apply_or_schedule(me, new, now, describe, announce)?;
         // While new rules wait for the delay, the old ones may allow what the operator no longer wants.
-        let current = in_force(&self.state());
+        let current = self.full_policy();
         if current.is_some_and(|current| new.loosenings_on(me, &current, &peer_name).is_empty()) {
             self.confirm_policy(now)?;
         }
@@ -83,13 +79,13 @@ impl PolicyEnforcer {
         describe: &dyn Fn(&FullPolicy) -> String,
         announce: Announce<'_>,
     ) -> Result<u64, FactError> {
-        let mut version = self.state().policy.version;
+        let mut version = self.policy_version();
         // A script that keeps applying its configuration must not restart the delay.
         if self.policy_delay().1.is_some_and(|(_, scheduled)| scheduled == *new) {
             return Ok(version);
         }
         self.unschedule(now, announce)?;
-        let old = in_force(&self.state());
+        let old = self.full_policy();
         // A member's first policy is part of its setup.
         let changes = old.as_ref().map(|old| old.loosenings_on(me, new, &peer_name)).unwrap_or_default();
         let Some(old) = old.filter(|_| !changes.is_empty()) else {
@@ -103,10 +99,10 @@ impl PolicyEnforcer {
         if tightened != old {
             version = self.put_in_force(me, &tightened, &describe(&tightened), now)?;
         }
-        let next = PolicyRow::new(version.saturating_add(1), new.clone());
+        let next = version.saturating_add(1);
         let effective = now.saturating_add(old.loosening_delay_seconds);
-        announce(Some(&Loosening { version: next.version, effective, changes }))?;
-        self.schedule(ScheduledPolicy { effective, description: describe(new), next }, now)?;
+        announce(Some(&Loosening { version: next, effective, changes }))?;
+        self.schedule(Scheduled { effective, description: describe(new), version: next, next: new.clone() }, now)?;
         Ok(version)
     }
 
@@ -128,7 +124,7 @@ impl PolicyEnforcer {
             return Ok(None);
         };
         let due = self.state().scheduled.clone();
-        due.map(|due| self.put_in_force(me, &due.next.full(), &due.description, now)).transpose()
+        due.map(|due| self.put_in_force(me, &due.next, &due.description, now)).transpose()
     }
 
     /// Stores another setting that changes what the policy allows, in one write with its audit entry.
@@ -144,22 +140,18 @@ impl PolicyEnforcer {
 
     fn put_in_force(&self, me: MemberId, new: &FullPolicy, description: &str, now: u64) -> Result<u64, StateError> {
         let mut state = self.state();
-        let version = state.policy.version.saturating_add(1);
+        let version = state.version.saturating_add(1);
         let mut batch = policy_rows::writes(&self.db, version, new)?;
-        if in_force(&state).is_some_and(|old| !new.loosenings_on(me, &old, &peer_name).is_empty()) {
+        if state.policy.as_ref().is_some_and(|old| !new.loosenings_on(me, old, &peer_name).is_empty()) {
             batch.put(Family::Claims, POLICY_TIGHTENED, encoded(&self.db, &version)?);
         }
         self.write_policy(&mut state, batch, &entry(now, "set", format!("version {version}: {description}")))?;
-        state.policy = VersionedPolicy { version, policy: Some(new.policy.clone()) };
-        state.restrictions = new.restrictions.clone();
-        state.loosening_delay_seconds = new.loosening_delay_seconds;
-        state.scheduled = None;
+        (state.version, state.policy, state.scheduled) = (version, Some(new.clone()), None);
         Ok(version)
     }
 
-    fn schedule(&self, scheduled: ScheduledPolicy, now: u64) -> Result<(), StateError> {
-        let (mut state, mut batch) = (self.state(), Batch::new());
-        batch.put(Family::Claims, SCHEDULED_POLICY, encoded(&self.db, &scheduled)?);
+    fn schedule(&self, scheduled: Scheduled, now: u64) -> Result<(), StateError> {
+        let (mut state, batch) = (self.state(), policy_rows::scheduling(&self.db, &scheduled)?);
         let detail = format!("for time {}: {}", scheduled.effective, scheduled.description);
         self.write_policy(&mut state, batch, &entry(now, "scheduled", detail))?;
         state.scheduled = Some(scheduled);
@@ -167,9 +159,8 @@ impl PolicyEnforcer {
     }
 
     fn unschedule(&self, now: u64, announce: Announce<'_>) -> Result<bool, StateError> {
-        let (mut state, mut batch) = (self.state(), Batch::new());
+        let (mut state, batch) = (self.state(), policy_rows::unscheduling());
         let Some(effective) = state.scheduled.as_ref().map(|scheduled| scheduled.effective) else { return Ok(false) };
-        batch.delete(Family::Claims, SCHEDULED_POLICY);
         self.write_policy(
             &mut state,
             batch,

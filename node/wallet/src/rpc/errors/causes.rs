@@ -123,7 +123,10 @@ impl Classify for PaymentError {
 impl Classify for SendError {
     fn classify(&self) -> Option<Cause> {
         match self {
-            Self::KeyReused { txid, .. } => naming(Reason::IdempotencyKeyReused, "txid", txid),
+            Self::KeyReused { txid, .. } | Self::UsedInRelative { txid: Some(txid), .. } => {
+                naming(Reason::IdempotencyKeyReused, "txid", txid)
+            }
+            Self::UsedInRelative { wallet, .. } => naming(Reason::MayStillBePaid, "wallet", wallet),
             Self::TooFewWitnesses { txid, .. } | Self::OnlyGossiped { txid, .. } => {
                 naming(Reason::MayStillBePaid, "txid", txid)
             }

@@ -297,7 +297,7 @@ async fn a_distinct_approver_bars_only_approval_by_a_user_who_asked() {
     ];
     for (byte, (is_distinct, user, answer, is_accepted)) in (0..).zip(cases) {
         let (request, user) = ([byte; 32], user.map(str::to_owned));
-        enforcer.state().restrictions.approvals.distinct_approver = is_distinct;
+        enforcer.state().policy.as_mut().unwrap().restrictions.approvals.distinct_approver = is_distinct;
         open(&enforcer, request, Approval { users: Users { asked: asked.clone(), answered: None }, ..payment(byte) });
         let result = caller::scope(user.clone(), async { enforcer.answer(&request, answer.clone(), ASKED) }).await;
         let row = stored(&enforcer, &request).unwrap();

@@ -3,11 +3,14 @@
 use std::cell::RefCell;
 
 use bitcoin::Amount;
-use tss_wallet::policy::CrossScheme;
+use tss_wallet::policy::{CrossScheme, Limit};
 
 use super::*;
 use crate::error::state::GuardError;
-use crate::schema::keys::{DELAYED_POLICY, POLICY, RESTRICTED_POLICY};
+use crate::schema::keys::{
+    DELAYED_POLICY, FULL_POLICY, POLICY, RESTRICTED_POLICY, SCHEDULED_FULL_POLICY, SCHEDULED_POLICY,
+};
+use crate::schema::records::{PolicyRow, ScheduledPolicy, VersionedPolicy};
 use crate::share::enforcer::scratch::Scratch;
 
 const ME: MemberId = MemberId([1; 32]);
@@ -75,7 +78,7 @@ impl Member {
     fn assert_has(&self, policy: &FullPolicy, scheduled: Option<(u64, FullPolicy)>) {
         let delay = (policy.loosening_delay_seconds, scheduled);
         for enforcer in [&self.enforcer, &self.disk.open()] {
-            assert_eq!(in_force(&enforcer.state()).as_ref(), Some(policy));
+            assert_eq!(enforcer.full_policy().as_ref(), Some(policy));
             assert_eq!(enforcer.policy_delay(), delay);
         }
     }
@@ -168,16 +171,52 @@ fn only_a_tightening_is_recorded_for_backups() {
 #[test]
 fn an_earlier_release_finds_no_policy_with_a_setting_that_it_would_ignore() {
     let member = Member::with(&capped(2, 0));
-    for (policy, readable) in [
-        (capped(2, 0), (true, false)),
-        (restricted(capped(2, 0)), (false, true)),
-        (restricted(capped(2, DELAY)), (false, false)),
+    let mut budgeted = capped(2, 0);
+    budgeted.extensions.fee_budgets.insert("upkeep".to_owned(), Limit { amount: Amount::ONE_SAT, window_seconds: 9 });
+    for (policy, is_readable) in [
+        (capped(2, 0), true),
+        (budgeted, false),
+        (restricted(capped(2, 0)), false),
+        (restricted(capped(2, DELAY)), false),
     ] {
         member.change(&policy, NOW);
         member.assert_has(&policy, None);
         let plain: VersionedPolicy = postcard::from_bytes(&member.disk.get(POLICY).unwrap()).unwrap();
-        assert_eq!((plain.policy.is_some(), member.disk.get(RESTRICTED_POLICY).is_some()), readable);
+        assert_eq!(plain.policy.is_some(), is_readable);
+        assert_eq!([RESTRICTED_POLICY, DELAYED_POLICY].map(|key| member.disk.get(key)), [None, None]);
     }
+}
+
+#[test]
+fn a_policy_with_a_field_of_a_later_release_signs_nothing() {
+    let member = Member::with(&capped(2, DELAY));
+    let fields = std::collections::BTreeMap::from([("later".to_owned(), vec![1_u8])]);
+    member.disk.put(FULL_POLICY, postcard::to_allocvec(&(PolicyRow::new(1, capped(2, DELAY)), fields)).unwrap());
+    assert_eq!(member.disk.open().policy(), VersionedPolicy { version: 1, policy: None });
+}
+
+#[test]
+fn the_rows_of_released_versions_are_read_and_replaced() {
+    let opened = |rows: Vec<(&[u8], Vec<u8>)>| {
+        let disk = Scratch::new();
+        disk.put(POLICY, postcard::to_allocvec(&VersionedPolicy { version: 1, policy: None }).unwrap());
+        rows.into_iter().for_each(|(key, row)| disk.put(key, row));
+        Member { enforcer: disk.open(), disk }
+    };
+    let first = restricted(capped(2, 0));
+    let plain = VersionedPolicy { version: 1, policy: Some(first.policy.clone()) };
+    let row = postcard::to_allocvec(&plain.with(&first.restrictions)).unwrap();
+    opened(vec![(RESTRICTED_POLICY, row)]).assert_has(&first, None);
+
+    let next = PolicyRow::new(2, capped(3, DELAY));
+    let scheduled = ScheduledPolicy { effective: DUE, description: String::new(), next };
+    let member = opened(vec![
+        (DELAYED_POLICY, postcard::to_allocvec(&PolicyRow::new(1, capped(2, DELAY))).unwrap()),
+        (SCHEDULED_POLICY, postcard::to_allocvec(&scheduled).unwrap()),
+    ]);
+    member.assert_has(&capped(2, DELAY), Some((DUE, capped(3, DELAY))));
+    assert_eq!(member.tick(DUE), Some(2));
+    member.assert_has(&capped(3, DELAY), None);
 }
 
 #[test]
@@ -192,7 +231,7 @@ fn a_policy_that_an_earlier_release_has_set_replaces_the_other_rows() {
 
 #[test]
 fn a_damaged_policy_row_keeps_the_share_closed() {
-    for key in [POLICY, RESTRICTED_POLICY, DELAYED_POLICY, SCHEDULED_POLICY] {
+    for key in [POLICY, RESTRICTED_POLICY, DELAYED_POLICY, SCHEDULED_POLICY, FULL_POLICY, SCHEDULED_FULL_POLICY] {
         let disk = Scratch::new();
         disk.put(key, vec![0xff]);
         assert!(matches!(disk.try_open(), Err(StateError::Guard(_, GuardError::Policy))));

@@ -1,0 +1,51 @@
+//! A wallet's predecessors and successors on this node, whether or not they are loaded.
+//!
+//! Owns weak references to the loaded wallets, because the shares of embedded co-signers are known only through them.
+
+use std::sync::{Arc, Weak};
+
+use keyless_cosigner::EpochState;
+use keyless_cosigner::protocol::lineage;
+use parking_lot::Mutex;
+
+use crate::ledger::SharedLedger;
+use crate::quorum::{Keys, QuorumAccess};
+
+/// Another wallet of the same treasury.
+pub(crate) struct Relative {
+    pub name: String,
+    pub is_predecessor: bool,
+    pub share_state: Arc<EpochState>,
+    /// `None` if it is not loaded.
+    pub ledger: Option<Arc<SharedLedger>>,
+}
+
+/// Finds relatives among a node's wallets.
+#[derive(Default)]
+pub(crate) struct Lineage {
+    opened: Mutex<Vec<(Weak<SharedLedger>, Weak<QuorumAccess>)>>,
+}
+
+impl Lineage {
+    /// Adds a wallet, until it is closed.
+    pub fn add(&self, ledger: &Arc<SharedLedger>, quorum: &Arc<QuorumAccess>) {
+        let mut opened = self.opened.lock();
+        opened.retain(|(ledger, _)| ledger.strong_count() > 0);
+        opened.push((Arc::downgrade(ledger), Arc::downgrade(quorum)));
+    }
+
+    pub fn relatives(&self, keys: &Keys) -> Vec<Relative> {
+        let opened = self.opened.lock().clone();
+        let loaded = Vec::from_iter(opened.iter().filter_map(|(ledger, quorum)| {
+            Some((ledger.upgrade().filter(|ledger| !ledger.is_closed())?, quorum.upgrade()?.keys()?.share_state))
+        }));
+        let held = keys.quorum.core().states().into_iter().chain(loaded.iter().map(|(_, state)| Arc::clone(state)));
+        let with_ledger = |lineage::Relative { share_state, is_predecessor }| {
+            let ledger = loaded.iter().find(|(_, other)| other.wallet() == share_state.wallet());
+            let ledger = ledger.map(|(ledger, _)| Arc::clone(ledger));
+            let name = ledger.as_ref().map_or(share_state.name(), |ledger| ledger.name()).to_owned();
+            Relative { name, is_predecessor, share_state, ledger }
+        };
+        lineage::relatives(keys.share_state.wallet(), held).into_iter().map(with_ledger).collect()
+    }
+}
