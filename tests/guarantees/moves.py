@@ -79,7 +79,7 @@ def rehearse_freeze(company: Company) -> None:
     """Freezes one wallet and then the other. Only the first result must name the related wallet."""
     if len(company.present) < len(NAMES):
         raise NothingToDo
-    name, wallets = company.choose(retired(company)), company.random.sample(company.quorum.wallets, 2)
+    name, wallets = company.choose(NAMES), company.random.sample(company.quorum.wallets, 2)
     with company.step(f"the administrator of {name} freezes {' and then '.join(wallets)}, and all lift the freezes"):
         for wallet in wallets:
             said = company.call(name, "freezewallet", "a drill", wallet=wallet).get("warnings", [])

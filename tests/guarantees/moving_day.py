@@ -70,7 +70,8 @@ def close_office(company: Company) -> None:
         moves.move(company)
     expect(company.books.sweeps, "the holder has found no coin")
     for invoice in company.today:
-        payouts.settle(company, invoice)
+        payouts.get_paid(company, invoice)
+    payouts.retry_all(company)
     with company.step(f"a block is found, and the company uses only {SUCCESSOR} from now on"):
         company.quorum.mine(company.books.now)
         company.quorum.wallet, company.quorum.in_use = SUCCESSOR, [SUCCESSOR]

@@ -73,7 +73,7 @@ def approve_once(company: Company, invoice: Invoice) -> bool:
 
 def finish_calls(company: Company, invoice: Invoice) -> None:
     def has_ended() -> bool:
-        while approve_once(company, invoice):
+        while company.listings.of(invoice, "waiting") and approve_once(company, invoice):
             company.let_signing_end()
         is_under_way = any(payers.is_under_way(company, call) for call in invoice.calls)
         return not is_under_way and not company.listings.of(invoice, "waiting")
@@ -92,18 +92,23 @@ def payments(company: Company, invoice: Invoice) -> list[str]:
     return [str(company.owners.wallet_of(chain.output(tx.spends[0]).script)) for tx in paying]
 
 
-def settle(company: Company, invoice: Invoice) -> None:
-    """An unpaid invoice must be payable from the successor. Then its job retries on the wallet that has not paid."""
+def get_paid(company: Company, invoice: Invoice) -> None:
+    """An invoice that the move has left unpaid must be payable from the successor."""
     if not payments(company, invoice):
         call = submit(company, invoice, company.choose(NAMES), SUCCESSOR, True)
         finish_calls(company, invoice)
         if not company.wait(lambda: payments(company, invoice), SIGNING_S):
             company.story.report(Violation(None, "invoice-never-paid", f"{invoice}: {call.error or call.outcome}"))
-            return
-    name, wallet = company.choose(NAMES), RELATED[payments(company, invoice)[0]]
-    call = submit(company, invoice, name, wallet, True)
-    finish_calls(company, invoice)
-    if len(wallets := payments(company, invoice)) > 1:
-        company.story.report(Violation(8, "paid-twice-across-move", f"{invoice} was paid from {wallets}"))
-    elif company.members[name].has_retired and not (call.error and call.error.reason == REUSED):
-        company.story.report(Violation(8, "reused-key-not-named", f"{invoice}: {call.error or call.outcome}"))
+
+
+def retry_all(company: Company) -> None:
+    """Each paid invoice goes to the wallet that has not paid it."""
+    paid = {invoice: wallets[0] for invoice in company.today if (wallets := payments(company, invoice))}
+    with company.step("every job retries"):
+        calls = {each: dial(company, each, company.choose(NAMES), RELATED[paid[each]], True) for each in paid}
+    for invoice, call in calls.items():
+        finish_calls(company, invoice)
+        if len(wallets := payments(company, invoice)) > 1:
+            company.story.report(Violation(8, "paid-twice-across-move", f"{invoice} was paid from {wallets}"))
+        elif not call.error or call.error.reason != REUSED:
+            company.story.report(Violation(8, "reused-key-not-named", f"{invoice}: {call.error or call.outcome}"))

@@ -27,7 +27,7 @@ def faults(company: Company, name: str, wallet: str) -> Iterator[Violation]:
     if balances != (0, sum(ledger.coins.values())):
         yield Violation(None, "statement-has-wrong-balance", f"{what} opens and closes with {balances}")
     moves = right.keys() & company.books.moves
-    if company.members[name].has_retired and moves - named:
+    if moves - named:
         yield Violation(None, "statement-does-not-name-move", f"{what}: {sorted(moves - named)}")
     if named - moves:
         yield Violation(None, "statement-names-false-move", f"{what}: {sorted(named - moves)}")
