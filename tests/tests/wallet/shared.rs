@@ -180,7 +180,8 @@ fn small_answers_are_cores() {
     node.call("createwallet", json!(["blank", false, true]));
     let blank = node.rpc().wallet("blank");
     assert_eq!(blank.call("listdescriptors", json!([true]))["descriptors"], json!([]));
-    assert_eq!(blank.fail("keypoolrefill", json!([])).message, "Error refreshing keypool.");
+    assert_eq!(blank.call("keypoolrefill", json!([])), json!(null));
+    assert_eq!(blank.fail("keypoolrefill", json!([5])).message, "Error refreshing keypool.");
     // A payment given up twice is given up.
     let sent = wallet.call("sendtoaddress", json!([NOBODY, 1]));
     node.call("generateblock", json!([NOBODY, []]));

@@ -1,0 +1,132 @@
+"""Makes the same random wallet calls on keylessd and on the bitcoind that KEYLESS_WALLET_BITCOIND names.
+
+Each call must agree, or match a difference that the manual lists. Over all calls, Keyless's coin selection must waste
+no more than Core's, and avoid change about as often. A seed fixes the coins and the calls, but not the selections.
+"""
+
+import argparse
+import itertools
+import os
+import shutil
+import sys
+import tempfile
+import time
+from contextlib import ExitStack
+from pathlib import Path
+from random import Random
+
+# The launcher is that of the differential test.
+sys.path.insert(1, str(Path(__file__).resolve().parent.parent / "differential"))
+
+import calls
+import declarations
+import differences
+import methods
+import timing
+import trial
+from nodes import CAP_OPTION, Network, has_cap
+from process import Failure, expect
+from report import Report, kind_of
+from results import mismatches
+from scene import COMMON_OPTIONS, SETTINGS, SHAPES, Scene
+
+CALLS_PER_SCENE = 200
+
+
+def read_declarations(network, report):
+    """Returns Core's declarations, after comparing Keyless's with them."""
+    names = set(declarations.wallet_methods(network.core)) - set(methods.LEFT_OUT)
+    expect(names == set(methods.METHODS), f"methods.py and Core differ in {names ^ set(methods.METHODS)}")
+    declared = {}
+    for name in sorted(names):
+        core, ours = (declarations.parse(node.call("help", name)) for node in network.all[:2])
+        declared[name], call = core, calls.Call(name, core, "main", {})
+        for mismatch in mismatches("declaration", declarations.outline(core), declarations.outline(ours)):
+            if not differences.explanation(call, None, mismatch):
+                report.note(kind_of(call, mismatch), "help", call, mismatch)
+    return declared
+
+
+def shrink(call, scene, kind, mismatch):
+    """Drops parts of a call for as long as it disagrees in the same way."""
+    for simpler in call.simpler():
+        for _, found in trial.judge(simpler, scene).unlisted:
+            if kind_of(simpler, found) == kind:
+                return shrink(simpler, scene, kind, found)
+    return call, mismatch
+
+
+def play(scene, title, declared, count, report):
+    """Makes up to `count` calls. The scene ends early if the nodes' wallets may no longer be the same."""
+    for _ in range(count):
+        method, wallet = methods.choose(scene.random)
+        call = calls.draw(method, declared[method], wallet, scene, scene.random)
+        verdict = trial.judge(call, scene)
+        report.add(call, verdict)
+        for kind, (node, mismatch) in {kind_of(call, it[1]): it for it in reversed(verdict.unlisted)}.items():
+            can_repeat = not verdict.diverged and not methods.METHODS[method].changes_state and method != "bumpfee"
+            smallest = shrink(call, scene, kind, mismatch) if can_repeat and report.is_new(kind) else (call, mismatch)
+            report.note(kind, f"{title}; {node}", *smallest)
+        if verdict.diverged:
+            return
+
+
+def compare(options, bitcoind, keylessd, directory):
+    differences.check_manual()
+    variants = {"capped": [], "uncapped": [f"{CAP_OPTION}=1000000"]} if has_cap(keylessd) else {"keylessd": []}
+    report, declared = Report(), None
+    for index in itertools.count(options.first_scene):
+        if report.calls >= options.calls:
+            break
+        began, before = time.monotonic(), report.calls
+        # The lengths of the two lists have no common factor, so every pair occurs.
+        shape, setting = (it[(options.seed * 25 + index) % len(it)] for it in (SHAPES, SETTINGS))
+        with ExitStack() as cleanup:
+            network = Network(
+                bitcoind, keylessd, variants, COMMON_OPTIONS + setting.options, directory / f"scene{index}", cleanup
+            )
+            declared = declared or read_declarations(network, report)
+            scene = Scene(network, shape, setting, Random(f"{options.seed}/{index}"), directory)
+            title = f"scene {index}: {scene}"
+            play(scene, title, declared, min(options.scene_calls, options.calls - report.calls), report)
+        shutil.rmtree(directory / f"scene{index}")
+        print(f"{title}: {report.calls - before} calls, {time.monotonic() - began:.0f} s", file=sys.stderr, flush=True)
+    print(*report.lines(methods.METHODS), sep="\n")
+    return report.passed
+
+
+def measure(options, bitcoind, keylessd, directory):
+    with ExitStack() as cleanup:
+        network = Network(bitcoind, keylessd, {"keylessd": []}, (), directory / "timing", cleanup)
+        return timing.run(network, options.coins, Random(options.seed))
+
+
+def main():
+    parser = argparse.ArgumentParser(prog="contrib/compare-core", description=__doc__)
+    parser.add_argument("programs", type=Path, help="the folder that holds keylessd and keyless-recover")
+    parser.add_argument("--seed", type=int, default=0, help="default: 0")
+    parser.add_argument("--calls", type=int, default=5000, help="default: 5000")
+    parser.add_argument(
+        "--scene-calls", type=int, default=CALLS_PER_SCENE, metavar="N", help="calls on each wallet (default: 200)"
+    )
+    parser.add_argument(
+        "--first-scene", type=int, default=0, metavar="N", help="begin at this scene, to repeat a disagreement"
+    )
+    parser.add_argument("--coins", type=int, metavar="N", help="instead, time payments from a wallet of so many coins")
+    options = parser.parse_args()
+    if not (bitcoind := os.environ.get("KEYLESS_WALLET_BITCOIND")):
+        parser.error("set KEYLESS_WALLET_BITCOIND to a bitcoind with a wallet, of the version that Keyless follows")
+    directory = Path(tempfile.mkdtemp(prefix="keyless-conformance-"))
+    try:
+        passed = (measure if options.coins else compare)(
+            options, Path(bitcoind), options.programs.resolve() / "keylessd", directory
+        )
+    except Failure as error:
+        print(f"FAILED: {error}", f"The nodes are in {directory}", sep="\n")
+        return 1
+    shutil.rmtree(directory)
+    return 0 if passed else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())
