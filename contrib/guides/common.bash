@@ -45,6 +45,13 @@ inline() {
     bash -evo pipefail -c "keyless-cli ${text#keyless-cli }"
 }
 
+# shows PAGE TEXT COMMAND...: the command's result is the page's block that contains TEXT, except for its txid.
+shows() {
+    local expected actual
+    expected=$(block "$1" "$2" | jq '.txid |= length') actual=$("${@:3}" | jq '.txid |= length')
+    [ "$actual" = "$expected" ] || fail "$1.md shows $expected, but the result is $actual"
+}
+
 on() { HOME=$work/$1 "${@:2}"; }
 cli() { on "$1" keyless-cli "${@:2}"; }
 get() { cli "$1" "${@:3}" | jq -r "$2"; }
