@@ -63,6 +63,10 @@ fn or_empty<T: Default>(result: Result<T, KernelError>) -> T {
 }
 
 impl Chain for KernelView {
+    fn scripts(&self) -> std::sync::Arc<dyn ScriptEngine> {
+        std::sync::Arc::new(keyless_kernel::scripts::CoreScripts)
+    }
+
     fn network(&self) -> Network {
         self.args.chain()
     }
@@ -200,10 +204,6 @@ impl ChainView for KernelView {
         let decoded: Option<Value> = answer.and_then(|text| serde_json::from_str(&text).ok());
         let asm = decoded.as_ref().and_then(|value| value.get("asm")).and_then(Value::as_str);
         asm.unwrap_or_default().to_owned()
-    }
-
-    fn scripts(&self) -> std::sync::Arc<dyn ScriptEngine> {
-        std::sync::Arc::new(keyless_kernel::scripts::CoreScripts)
     }
 
     fn is_new_in_mempool(&self, txid: &Txid) -> bool {

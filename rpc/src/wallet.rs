@@ -69,6 +69,7 @@ mod policy;
 mod prefix;
 mod prose;
 mod pruned;
+mod proofs;
 pub(crate) mod psbt;
 mod quorum;
 mod received;

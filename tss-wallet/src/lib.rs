@@ -54,6 +54,7 @@ pub mod ids;
 pub mod keys;
 mod pair_setup;
 pub mod policy;
+pub mod proof;
 pub mod redeal;
 pub mod roster;
 pub mod seal;

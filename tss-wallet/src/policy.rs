@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 
 pub use approvals::ApprovalRules;
 pub use book::{Reservation, SpendBook};
-pub use extensions::{ExtensionError, Extensions};
+pub use extensions::{ExtensionError, Extensions, REGISTERED_DESCRIPTORS};
 pub use full::FullPolicy;
 pub use miss::ClosestRule;
 pub use recipient::{DestinationError, Recipient};

@@ -8,6 +8,7 @@ pub(crate) mod closed;
 pub mod copies;
 pub mod deferred;
 pub mod directory;
+pub mod descriptors;
 pub mod enforcer;
 pub mod epoch;
 pub mod exchange;

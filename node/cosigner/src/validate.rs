@@ -7,6 +7,7 @@ pub mod facts;
 mod keys;
 pub mod mempool;
 mod prevouts;
+mod proof;
 pub mod request;
 mod scripts;
 mod sighash;

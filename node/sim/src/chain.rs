@@ -317,6 +317,10 @@ impl FakeChain {
 }
 
 impl Chain for FakeChain {
+    fn scripts(&self) -> Arc<dyn ScriptEngine> {
+        Arc::new(crate::engine::LazyEngine)
+    }
+
     fn network(&self) -> Network {
         self.network
     }
@@ -470,10 +474,6 @@ impl ChainView for FakeChain {
         }
         drop(state);
         visit(&coins)
-    }
-
-    fn scripts(&self) -> Arc<dyn ScriptEngine> {
-        Arc::new(crate::engine::LazyEngine)
     }
 
     fn mempool(&self) -> Vec<MempoolEntry> {

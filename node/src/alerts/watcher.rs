@@ -306,7 +306,10 @@ impl Watcher {
         };
         if row.member("amount").as_f64().is_some_and(|btc| btc > 0.0) && (is_known || time >= oldest) {
             let replaces = replaced(&row);
-            let entry = entry(kind.name().to_owned(), Value::Null);
+            // The wallet may find further outputs of a transaction later. Earlier releases recorded no amount.
+            let has_no_amount = self.webhooks.announced.get(&subject).is_some_and(|known| known.state == kind.name());
+            let amount = if has_no_amount { String::new() } else { format!(" {}", row.member("amount").compact()) };
+            let entry = entry(format!("{}{amount}", kind.name()), Value::Null);
             self.announce(subject, entry, kind, wallet, row.with_opt("replaces", replaces));
         }
     }

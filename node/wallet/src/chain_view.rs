@@ -3,12 +3,9 @@
 //! Any call may block, so it must not run on an async worker thread. The node implements the trait over the kernel;
 //! tests use a test double.
 
-use std::sync::Arc;
-
 use bitcoin::bip158::BlockFilter;
 use bitcoin::{Amount, Block, BlockHash, OutPoint, Script, ScriptBuf, Transaction, Txid};
 use keyless_rpc::wallet::backend::FeeReason;
-use tss_wallet::wallet::engine::ScriptEngine;
 use tss_wallet::wallet::spend::fees::FeeRate as PerKvb;
 
 pub use keyless_cosigner::env::chain::{BlockFacts, BlockRef, Chain, MempoolRefusal, PoolMark, Tested};
@@ -77,9 +74,6 @@ pub trait ChainView: Chain {
 
     /// Disassembles a script in Core's format (`ScriptToAsmStr`).
     fn script_asm(&self, script: &Script) -> String;
-
-    /// Core's descriptor, PSBT and script satisfaction code.
-    fn scripts(&self) -> Arc<dyn ScriptEngine>;
 
     fn mempool(&self) -> Vec<MempoolEntry>;
 

@@ -10,6 +10,7 @@ use bitcoin::hex::DisplayHex;
 use bitcoin::{Amount, Psbt, ScriptBuf};
 use keyless_cosigner::protocol::signing::authorize;
 use keyless_cosigner::protocol::{policy_change, rollback};
+use keyless_cosigner::share::descriptors::{self, DescriptorError, MAX_DESCRIPTORS};
 use keyless_cosigner::validate::{facts, request};
 use keyless_cosigner::wire::refusal::{Refusal, peer_name};
 use keyless_cosigner::{Cosigner, EpochState};
@@ -33,6 +34,10 @@ pub enum PolicyError {
     Request(#[from] SigningError),
     #[error("Invalid policy: rule \"{rule}\" needs the approval of {}, which is not a member of this wallet", peer_name(.member))]
     ApproverNotAMember { rule: String, member: MemberId },
+    #[error("Invalid policy: descriptors[{0}]: {1}")]
+    Descriptor(usize, DescriptorError),
+    #[error("Invalid policy: more than {MAX_DESCRIPTORS} descriptors")]
+    Descriptors,
     #[error(transparent)]
     NoKeys(#[from] NoKeysError),
     #[error(transparent)]
@@ -47,6 +52,18 @@ pub(crate) fn local_cosigners(keys: &Keys) -> Vec<(Arc<Cosigner>, Arc<EpochState
         Quorum::Network(cosigner) => vec![(Arc::clone(cosigner), Arc::clone(&keys.share_state))],
         Quorum::Embedded(embedded) => embedded.cores().iter().filter_map(own).collect(),
     }
+}
+
+/// Checks the descriptors that a policy registers, before it is stored or shown.
+pub(crate) fn check_descriptors(keys: &Keys, policy: &FullPolicy) -> Result<(), PolicyError> {
+    let (texts, engine) = (&policy.extensions.descriptors, keys.quorum.core().chain().scripts());
+    if texts.len() > MAX_DESCRIPTORS {
+        return Err(PolicyError::Descriptors);
+    }
+    texts.iter().enumerate().try_for_each(|(position, text)| {
+        let checked = descriptors::check(engine.as_ref(), keys.share_state.keys(), text);
+        checked.map_err(|error| PolicyError::Descriptor(position, error))
+    })
 }
 
 /// The signing policy and audit log of one wallet.
@@ -69,6 +86,7 @@ impl PolicyControl {
                 return Err(PolicyError::ApproverNotAMember { rule: rule.clone(), member });
             }
         }
+        check_descriptors(&keys, policy)?;
         let describe = |policy: &FullPolicy| full_policy_text(policy, &peer_name);
         let mut version = 0;
         for (cosigner, share_state) in local_cosigners(&keys) {

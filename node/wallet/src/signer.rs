@@ -7,6 +7,8 @@ mod slots;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use bitcoin::base64::Engine as _;
+use bitcoin::base64::engine::general_purpose::STANDARD;
 use bitcoin::hashes::Hash as _;
 use bitcoin::sign_message::signed_msg_hash;
 use bitcoin::{Amount, Script, Transaction, TxOut};
@@ -15,7 +17,7 @@ use keyless_cosigner::protocol::signing::coordinator::{self, Terms};
 use keyless_cosigner::wire::Subject;
 use keyless_cosigner::wire::script_input::{ScriptInput, SpendPath};
 use keyless_rpc::wallet::backend::{InputError, PrevOut, PsbtOptions, SighashType, SignedTransaction};
-use tss_wallet::Signature;
+use tss_wallet::{Signature, proof};
 use tss_wallet::keys::KeyRef;
 use tss_wallet::wallet::engine::satisfy::{
     InputSurvey, PsbtJob, PsbtOutline, TransactionJob, UpdatedPsbt, WalletInput,
@@ -252,7 +254,13 @@ impl Signer {
         outline: &PsbtOutline,
         coins: &[Option<TxOut>],
     ) -> Result<Plan, SigningError> {
-        self.plan(&outline.tx, coins, self.engine.survey_psbt(job)?, Some(outline), job.sighash.unwrap_or_default())
+        let surveys = self.engine.survey_psbt(job)?;
+        let mut plan = self.plan(&outline.tx, coins, surveys, Some(outline), job.sighash.unwrap_or_default())?;
+        // Each signer checks the text of a proof against the transaction.
+        if let Some(text) = STANDARD.decode(job.base64).ok().and_then(|bytes| proof::text_in(&bytes)) {
+            proof::set_text(&mut plan.request.psbt, text);
+        }
+        Ok(plan)
     }
 
     /// `walletprocesspsbt`.

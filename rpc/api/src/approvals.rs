@@ -28,6 +28,12 @@ pub struct Request {
     pub message: Option<Prose>,
     /// For a text: the address that would sign it.
     pub address: Option<String>,
+    /// For a text that is a BIP322 proof: the BTC that it proves, or 0. It moves no coin.
+    pub proven: Option<Amount>,
+    /// Present if the transaction has the form of a proof or of a signet block, and this member was given no text.
+    pub unknown_text: IfTrue,
+    /// The registered descriptor whose coins pay. Its change counts as change.
+    pub descriptor: Option<String>,
     /// For a new wallet or a change of shares: the peer IDs of the new members.
     pub joins: Option<Vec<String>>,
     /// Likewise, those of the members that leave.

@@ -11,6 +11,7 @@ pub mod number;
 pub mod payments;
 pub mod policy;
 pub mod proof_check;
+pub mod proofs;
 pub mod quorum;
 pub mod scans;
 pub mod shape;

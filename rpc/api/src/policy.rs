@@ -16,7 +16,7 @@ pub struct PolicyInfo {
     pub limits_used: IfAny<LimitUse>,
     /// The change that waits for loosening_delay, if there is one.
     pub scheduled: Option<Scheduled>,
-    /// From setsigningpolicy: says so if the change waits.
+    /// From setsigningpolicy: says so if the change waits, or needs a new backup.
     pub warnings: IfAny<String>,
 }
 
@@ -65,6 +65,10 @@ pub struct Policy {
     /// The seconds, up to 30 days, that any later loosening waits, including a shorter delay. Tightening is immediate.
     #[omitted = "0"]
     pub loosening_delay: Option<u64>,
+    /// Public descriptors with a checksum, the branches <0;1> and a key of this wallet. If every input of a transaction
+    /// belongs to one of them, its change counts as change.
+    #[omitted = "[]"]
+    pub descriptors: IfAny<String>,
     /// The first rule whose conditions all hold decides. If none does, the request is refused.
     #[omitted = "[]"]
     pub rules: Vec<Rule>,

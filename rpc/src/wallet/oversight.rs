@@ -231,6 +231,9 @@ fn with_records(
         comment: known.comment,
         answers: known.answers.into_iter().map(answer_row).collect(),
         obstacle: known.obstacle,
+        proven: known.proven,
+        unknown_text: known.has_unknown_text,
+        descriptor: known.descriptor,
         ..pending_row(row, network)
     };
     let Some((tx, outside)) = reviewed.zip(outside) else { return Ok(out) };

@@ -272,6 +272,9 @@ pub(super) fn subtract_fee_from(value: &Value, names: &[&str]) -> Result<Vec<boo
     if value.is_null() {
         return Ok(chosen);
     }
+    if value.as_arr().is_none() && value.as_obj().is_none() {
+        return Err(RpcError::new(code::RPC_MISC_ERROR, "JSON value is not an object or array as expected"));
+    }
     for entry in args::arr_of(value)? {
         let position: i32 = match entry {
             Value::Str(name) => {

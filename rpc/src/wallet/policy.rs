@@ -29,6 +29,9 @@ use super::{psbt, replacements, select, signing};
 const SCHEDULED: &str = "This change loosens the policy, so it waits for loosening_delay. Only what \"policy\" shows is in \
     force until then. To withdraw the rest, run cancelpolicychange";
 
+const NEW_DESCRIPTOR: &str = "The shares alone do not find the coins of a descriptor. Once it is in force, run \
+    backupwallet, and make a new paper share if you keep one";
+
 pub(super) const METHODS: &[Declaration] = &[
     own("getsigningpolicy", Viewer, Quick, answer!(getsigningpolicy)).about(&[
         "Shows the policy that decides what this member signs for the wallet.",
@@ -86,9 +89,13 @@ async fn getsigningpolicy(ctx: Ctx, _args: Args) -> Result<PolicyInfo> {
 async fn setsigningpolicy(ctx: Ctx, args: Args) -> Result<PolicyInfo> {
     let wallet = select::wallet(&ctx)?;
     let policy = given_policy(&ctx, wallet.as_ref(), &args).await?;
+    let registered = wallet.policy_delay()?.extensions.descriptors;
+    let adds_descriptor = policy.extensions.descriptors.iter().any(|text| !registered.contains(text));
     wallet.change_policy(policy).await?;
     let info = info(wallet.as_ref())?;
-    Ok(PolicyInfo { warnings: Vec::from_iter(info.scheduled.as_ref().map(|_| SCHEDULED.to_owned())), ..info })
+    let warnings = [(info.scheduled.is_some(), SCHEDULED), (adds_descriptor, NEW_DESCRIPTOR)];
+    let warnings = warnings.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| text.to_owned()).collect();
+    Ok(PolicyInfo { warnings, ..info })
 }
 
 /// The valid policy in the first argument.
@@ -286,6 +293,8 @@ fn read(value: &Value, network: Network, member_of: &dyn Fn(&str) -> Result<Memb
     let budgets = each(value, "rules", |rule| optional(rule, "fee_budget", limit))?;
     let named = full.policy.rules.iter().zip(budgets).filter_map(|(rule, budget)| Some((rule.name.clone(), budget?)));
     full.extensions.fee_budgets = named.collect();
+    let descriptors = each(value, "descriptors", |text| Ok(args::str_of(text)?.trim().to_owned()))?;
+    full.extensions.descriptors = descriptors;
     let recipient = |text: &Value| Recipient::parse(args::str_of(text)?, network).map_err(bad_recipient);
     let list = |list: &Value| args::arr_of(list)?.iter().map(recipient).collect();
     Ok(Draft { full, recipients: each(value, "rules", |rule| optional(rule, "recipients", list))? })
@@ -435,6 +444,7 @@ fn write(full: &FullPolicy, peerid_of: &dyn Fn(&MemberId) -> String) -> shown::P
         cross_scheme: (*cross_scheme == CrossScheme::Refused).then_some(false),
         distinct_approver: approvals.distinct_approver,
         loosening_delay: Some(full.loosening_delay_seconds).filter(|seconds| *seconds > 0),
+        descriptors: full.extensions.descriptors.clone(),
         rules: policy.rules.iter().map(rule).collect(),
     }
 }

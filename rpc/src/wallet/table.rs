@@ -29,6 +29,7 @@ pub(crate) const GROUPS: &[Group] = &[
     ("Stuck transactions", super::stuck::METHODS),
     ("Moving and renewing coins", super::moving::METHODS),
     ("Signing", signing::METHODS),
+    ("Signing", super::proofs::METHODS),
     ("Descriptors, backups and passphrases", keys::METHODS),
     ("Co-signers and sessions", super::quorum::METHODS),
     ("Shares and membership", super::lifecycle::METHODS),

@@ -46,7 +46,7 @@ const CASES: &[Case] = &[
                 psbt.unsigned_tx.output[1].value = Amount::from_sat(100_000_000 - CAP_SAT - 1 - FEE);
             });
         },
-        |refusal| *refusal == Refusal::Policy(Denial::NoRule),
+        |refusal| matches!(refusal, Refusal::Policy(denial) if denial.is_no_rule()),
     ),
     (
         "the thief's output as change",
@@ -80,7 +80,7 @@ const CASES: &[Case] = &[
     (
         "change that is not named counts as spending",
         |request, _, _, _| edit(request, |_, _, keys| keys.clear()),
-        |refusal| *refusal == Refusal::Policy(Denial::NoRule),
+        |refusal| matches!(refusal, Refusal::Policy(denial) if denial.is_no_rule()),
     ),
     (
         "a false amount of the coin",

@@ -5,6 +5,11 @@ use std::collections::BTreeMap;
 use super::{Action, Limit, MAX_WINDOW_SECONDS, Policy, Rule};
 
 const FEE_BUDGETS: &str = "fee_budgets";
+const DESCRIPTORS: &str = "descriptors";
+
+/// The row of a share's claims that lists every descriptor that was ever registered there, as UTF-8 lines. The shares alone do not
+/// find those coins, so the row outlasts the policy, and needs no co-signer to be read from a backup.
+pub const REGISTERED_DESCRIPTORS: &[u8] = b"registered-descriptors";
 
 /// The named settings that go with one [`Policy`]. The default of each changes nothing.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -13,6 +18,9 @@ pub struct Extensions {
     /// By the name of a rule that signs transactions without payments: the most that all such transactions may pay in fees. It takes
     /// the place of the rule's cap on a single fee.
     pub fee_budgets: BTreeMap<String, Limit>,
+    /// Public descriptors with two branches, each containing a key of the quorum. In a transaction that spends only one's coins, an
+    /// output to its second branch is change.
+    pub descriptors: Vec<String>,
 }
 
 /// Why [`Extensions`] do not fit their policy.
@@ -29,7 +37,7 @@ pub enum ExtensionError {
 }
 
 impl Extensions {
-    pub(super) const NONE: Self = Self { fee_budgets: BTreeMap::new() };
+    pub(super) const NONE: Self = Self { fee_budgets: BTreeMap::new(), descriptors: Vec::new() };
 
     /// Whether these settings change nothing.
     #[must_use]
@@ -64,10 +72,13 @@ impl Extensions {
     /// # Errors
     /// Fails if a value cannot be encoded.
     pub fn to_fields(&self) -> Result<BTreeMap<String, Vec<u8>>, postcard::Error> {
-        let Self { fee_budgets } = self;
+        let Self { fee_budgets, descriptors } = self;
         let mut fields = BTreeMap::new();
         if !fee_budgets.is_empty() {
             fields.insert(FEE_BUDGETS.to_owned(), postcard::to_allocvec(fee_budgets)?);
+        }
+        if !descriptors.is_empty() {
+            fields.insert(DESCRIPTORS.to_owned(), postcard::to_allocvec(descriptors)?);
         }
         Ok(fields)
     }
@@ -82,6 +93,7 @@ impl Extensions {
         for (name, value) in fields {
             match name.as_str() {
                 FEE_BUDGETS => extensions.fee_budgets = postcard::from_bytes(value)?,
+                DESCRIPTORS => extensions.descriptors = postcard::from_bytes(value)?,
                 _ => return Ok(None),
             }
         }

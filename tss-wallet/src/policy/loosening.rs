@@ -15,7 +15,9 @@ use crate::wallet::spend::fees::{FeeRate, money};
 impl FullPolicy {
     /// One sentence for each safeguard of this policy that `new` weakens on the member `me`.
     pub fn loosenings_on(&self, me: MemberId, new: &Self, peerid_of: &dyn Fn(&MemberId) -> String) -> Vec<String> {
-        [weakened_guards(self, new), widened_rules(me, self, new, peerid_of)].concat()
+        let added = new.extensions.descriptors.iter().filter(|text| !self.extensions.descriptors.contains(text));
+        let added = added.map(|text| format!("The change of the descriptor {text} no longer counts as a payment."));
+        [weakened_guards(self, new), widened_rules(me, self, new, peerid_of), added.collect()].concat()
     }
 
     /// [`Self::loosenings_on`] a member that no rule names.
@@ -56,7 +58,9 @@ impl FullPolicy {
             CrossScheme::Refused => CrossScheme::Refused,
         };
         let delay_seconds = self.loosening_delay_seconds.max(new.loosening_delay_seconds);
-        let extensions = Extensions { fee_budgets: ruling.extensions.fee_budgets.clone() };
+        let kept = self.extensions.descriptors.iter().filter(|text| new.extensions.descriptors.contains(text));
+        let extensions =
+            Extensions { fee_budgets: ruling.extensions.fee_budgets.clone(), descriptors: kept.cloned().collect() };
         Self::new(policy, Restrictions { approvals, cross_scheme }, delay_seconds).with_extensions(extensions)
     }
 }

@@ -1,5 +1,7 @@
 #![allow(clippy::unwrap_used, clippy::panic)]
 mod approvals;
+mod budgets;
+mod closest;
 mod comparison;
 mod fees;
 mod memory;

@@ -2,7 +2,10 @@
 //!
 //! Every call may block, so it is made from work started by the spawner and never from the event loop.
 
+use std::sync::Arc;
+
 use bitcoin::{BlockHash, Network, OutPoint, Transaction, TxOut, Txid};
+use tss_wallet::wallet::engine::ScriptEngine;
 
 /// A block of the active chain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -61,6 +64,9 @@ pub trait Chain: Send + Sync + 'static {
     fn now(&self) -> u64;
 
     fn tip(&self) -> BlockRef;
+
+    /// Core's descriptor, PSBT and script satisfaction code.
+    fn scripts(&self) -> Arc<dyn ScriptEngine>;
 
     fn is_initial_block_download(&self) -> bool;
 

@@ -98,6 +98,8 @@ pub enum Absence {
     NoImportedKeys,
     #[error("it does not support fallback keys: upgrade Keyless there")]
     NoFallback,
+    #[error("{refusal}. It takes {what} for a payment: upgrade Keyless there")]
+    TakesForPayment { what: &'static str, refusal: Refusal },
     #[error("it does not support signed approvals: upgrade Keyless there")]
     NoSignedApprovals,
     #[error("its policy needs the approval of {0}")]

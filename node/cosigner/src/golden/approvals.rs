@@ -4,7 +4,7 @@ use keyless_golden::check;
 use tss_wallet::policy::{ApprovalRules, CrossScheme, Extensions, FullPolicy, Limit, Policy, Restrictions};
 
 use crate::golden::member;
-use crate::schema::approval::{Approval, Membership, Users};
+use crate::schema::approval::{Approval, Details, Membership, Users};
 use crate::schema::keys::{DELAYED_POLICY, FULL_POLICY, RESTRICTED_POLICY, SCHEDULED_FULL_POLICY, SCHEDULED_POLICY};
 use crate::schema::records::{PolicyRow, ScheduledPolicy, VersionedPolicy};
 use crate::wire::course::{ANSWERING_USER, ASKING_USER, COMMENT};
@@ -65,5 +65,12 @@ fn the_named_fields_of_a_policy_match_the_golden_bytes() {
         let row = PolicyRow::new(3, FullPolicy::new(Policy::strict(), Restrictions::default(), 0));
         golden.bytes("keys", &[FULL_POLICY, SCHEDULED_FULL_POLICY].concat());
         golden.value("fee-budget", &(row, extensions.to_fields().unwrap()));
+        let details = Details { proven_sat: Some(5), has_unknown_text: true, descriptor: Some("wsh".to_owned()) };
+        let question = Approval { details, ..Approval::new(member(2), "large", 1_700_000_000, 60) };
+        golden.bytes("approval-with-details", &question.to_row().unwrap());
+        assert_eq!(Approval::from_row(&question.to_row().unwrap()), Some(question));
+        extensions.descriptors.push("wsh(multi(...))".to_owned());
+        golden.value("descriptors", &extensions.to_fields().unwrap());
+        golden.bytes("descriptors-key", tss_wallet::policy::REGISTERED_DESCRIPTORS);
     });
 }

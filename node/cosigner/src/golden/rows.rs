@@ -67,6 +67,7 @@ fn policy() -> Policy {
 fn approval() -> Approval {
     Approval {
         concerns: None,
+        details: Default::default(),
         coordinator: member(2),
         txid: Some(txid(1)),
         transaction: vec![2; 3],

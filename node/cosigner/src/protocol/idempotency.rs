@@ -158,19 +158,7 @@ pub async fn lease<'a>(
     approval: Duration,
     is_over: &dyn Fn() -> bool,
 ) -> Result<KeyLease<'a>, QuorumError> {
-    let seconds = u32::try_from((approval + cx.settings.signing_timeout).as_secs()).unwrap_or(u32::MAX);
-    let request = KeyRequest { name: digest(name), token: cx.peers.fresh_session(), seconds };
-    let (asked, answered, claims, heard_of) = Default::default();
-    let mut lease = KeyLease {
-        cx,
-        share_state: Arc::clone(share_state),
-        request,
-        asked,
-        answered,
-        claims,
-        heard_of,
-        was_queued: false,
-    };
+    let mut lease = KeyLease::new(cx, share_state, name, approval);
     let needed = usize::from(share_state.threshold());
     link_wait::for_threshold(cx.links(), share_state).await;
     // A member that was rolled back learns meanwhile of the payments that it has forgotten.
@@ -196,7 +184,25 @@ pub async fn lease<'a>(
     Err(QuorumError::Busy)
 }
 
-impl KeyLease<'_> {
+/// Asks the members that are online what was signed under a key, and waits for no holder of it.
+pub async fn look_up<'a>(
+    cx: KeyLeases<'a>,
+    share_state: &Arc<EpochState>,
+    name: &str,
+) -> Result<KeyLease<'a>, QuorumError> {
+    let mut lease = KeyLease::new(cx, share_state, name, Duration::ZERO);
+    lease.ask().await?;
+    Ok(lease)
+}
+
+impl<'a> KeyLease<'a> {
+    fn new(cx: KeyLeases<'a>, share_state: &Arc<EpochState>, name: &str, approval: Duration) -> Self {
+        let seconds = u32::try_from((approval + cx.settings.signing_timeout).as_secs()).unwrap_or(u32::MAX);
+        let request = KeyRequest { name: digest(name), token: cx.peers.fresh_session(), seconds };
+        let (asked, answered, claims, heard_of) = Default::default();
+        Self { cx, share_state: Arc::clone(share_state), request, asked, answered, claims, heard_of, was_queued: false }
+    }
+
     /// Whether this payment had to wait for another under the same key.
     pub const fn was_queued(&self) -> bool {
         self.was_queued

@@ -102,6 +102,9 @@ pub(crate) fn policy_facts(
     checked: &Checked,
 ) -> Facts {
     let mut facts = facts(cx.chain, coordinator, checked);
+    if let Some(proof) = &checked.proof {
+        return share_state.enforcer().facts_of_proof(facts, &proof.as_spend);
+    }
     if let Some((successor, mut kept)) = moved(cx, share_state, checked)
         && successor.effective.is_none_or(|time| time <= cx.chain.now().min(clock_bounds(cx.chain).1))
         && let Subject::Transaction(spend) = &mut facts.subject

@@ -149,6 +149,17 @@ impl Concern {
     }
 }
 
+/// What the operator is shown of a request for a signature, beside what releases up to 0.3.0 show.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Details {
+    /// For a BIP322 proof: the value of its coins.
+    pub proven_sat: Option<u64>,
+    /// The transaction has the form of a proof or of a signet block, and came without a text.
+    pub has_unknown_text: bool,
+    /// The registered descriptor that pays.
+    pub descriptor: Option<String>,
+}
+
 /// An approval request and, once given, its answer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Approval {
@@ -181,6 +192,9 @@ pub struct Approval {
     /// Stored after `users`. `None` in the rows of earlier releases, which name their concerns only in `rule`.
     #[serde(skip)]
     pub concerns: Option<Vec<Concern>>,
+    /// Stored after `concerns`, unless it is the default.
+    #[serde(skip)]
+    pub details: Details,
 }
 
 impl Approval {
@@ -204,6 +218,7 @@ impl Approval {
             membership: None,
             users: Users::default(),
             concerns: None,
+            details: Details::default(),
         }
     }
 
@@ -241,6 +256,9 @@ impl Approval {
     pub(crate) fn to_row(&self) -> Result<Vec<u8>, GuardError> {
         match &self.membership {
             Some(membership) => encode(&(self, membership)),
+            None if self.details != Details::default() => {
+                encode(&(self, USERS_TAG, &self.users, &self.concerns, &self.details))
+            }
             None if self.concerns.is_some() => encode(&(self, USERS_TAG, &self.users, &self.concerns)),
             None if self.users != Users::default() => encode(&(self, USERS_TAG, &self.users)),
             None => encode(self),
@@ -251,8 +269,9 @@ impl Approval {
         let (approval, tail) = postcard::take_from_bytes(row).ok()?;
         if let Some(users) = tail.strip_prefix(&[USERS_TAG]) {
             let (users, rest) = postcard::take_from_bytes(users).ok()?;
-            let concerns = if rest.is_empty() { None } else { postcard::from_bytes(rest).ok()? };
-            return Some(Self { users, concerns, ..approval });
+            let (concerns, rest) = if rest.is_empty() { (None, rest) } else { postcard::take_from_bytes(rest).ok()? };
+            let details = if rest.is_empty() { Details::default() } else { postcard::from_bytes(rest).ok()? };
+            return Some(Self { users, concerns, details, ..approval });
         }
         Some(Self { membership: postcard::from_bytes(tail).ok(), ..approval })
     }

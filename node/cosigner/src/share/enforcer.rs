@@ -25,8 +25,9 @@ use std::sync::Arc;
 use bitcoin::{Amount, Network, OutPoint};
 use parking_lot::{Mutex, MutexGuard};
 use tss_wallet::audit::{self, AuditError, Entry, Head};
-use tss_wallet::policy::{ClosestRule, Denial, Facts, FullPolicy, Reservation, Restrictions, SpendBook};
+use tss_wallet::policy::{ClosestRule, Denial, Facts, FullPolicy, Reservation, Restrictions, Spend, SpendBook, Subject, Verdict};
 use tss_wallet::store::{Batch, Sync};
+use tss_wallet::wallet::engine::ScriptEngine;
 use tss_wallet::{Family, MemberId, WalletDb};
 
 use crate::env::{Instant, caller};
@@ -36,6 +37,7 @@ use crate::schema::keys::{AUDIT_HEAD, SPEND_PREFIX};
 use crate::schema::records::VersionedPolicy;
 use crate::schema::rows::encode;
 use crate::share::approvals::{Approvals, Asked};
+use crate::share::descriptors::{DescriptorCache, Registered};
 use crate::share::enforcer::decision::check_still_allowed;
 use crate::share::enforcer::log_limits::{Decided, LogLimits};
 use crate::share::enforcer::old_state::PolicyTrust;
@@ -101,6 +103,7 @@ pub struct PolicyEnforcer {
     state: Mutex<State>,
     /// Held for a whole change of the policy, which releases `state` between its steps.
     changing_policy: Mutex<()>,
+    descriptors: DescriptorCache,
 }
 
 pub(crate) fn spend_key(request: &[u8; 32]) -> Vec<u8> {
@@ -160,7 +163,7 @@ impl PolicyEnforcer {
             refusals,
             awaiting,
         };
-        let enforcer = Self { db, state: Mutex::new(state), changing_policy: Mutex::default() };
+        let enforcer = Self { db, state: Mutex::new(state), changing_policy: Mutex::default(), descriptors: DescriptorCache::default() };
         enforcer.follow_accepted_loss()?;
         Ok(enforcer)
     }
@@ -216,6 +219,35 @@ impl PolicyEnforcer {
     pub fn check_schemes(&self, crossing: Option<u32>) -> Result<(), Refusal> {
         let setting = self.state().policy.as_ref().map(|full| full.restrictions.cross_scheme).unwrap_or_default();
         setting.check(crossing).map_err(Refusal::Policy)
+    }
+
+    fn descriptor_texts(&self) -> Vec<String> {
+        self.state().policy.as_ref().map(|full| full.extensions.descriptors.clone()).unwrap_or_default()
+    }
+
+    /// The descriptors that the policy registers.
+    pub fn registered(&self, engine: &dyn ScriptEngine) -> Vec<Arc<Registered>> {
+        self.descriptors.of(engine, &self.descriptor_texts())
+    }
+
+    /// Refuses a request whose change was recognized by a descriptor that the policy has dropped since.
+    pub(crate) fn check_registered(&self, descriptor: Option<&String>) -> Result<(), Refusal> {
+        let is_registered = descriptor.is_none_or(|text| self.descriptor_texts().contains(text));
+        if is_registered { Ok(()) } else { Err(Refusal::Policy(Denial::NoRule)) }
+    }
+
+    /// The facts of a proof: those of a message, unless the policy allows more for the same request as a transaction, as policies
+    /// for earlier releases may. That grants nothing, because a coordinator could leave the text out.
+    pub(crate) fn facts_of_proof(&self, as_message: Facts, spend: &Spend) -> Facts {
+        let state = self.state();
+        let Some(full) = state.policy.as_ref().filter(|full| !full.policy.test_acceptance) else { return as_message };
+        let as_transaction = Facts { subject: Subject::Transaction(spend.clone()), ..as_message.clone() };
+        let rank = |facts: &Facts| match full.judge(facts, &state.book) {
+            Verdict::Refuse(_) => 0,
+            Verdict::Ask { .. } => 1,
+            Verdict::Sign { .. } => 2,
+        };
+        if rank(&as_transaction) > rank(&as_message) { as_transaction } else { as_message }
     }
 
     /// Adds the closest rule to a denial that no rule allows a request. Only this member's own requests get the rule's figures.

@@ -13,7 +13,8 @@ pub(crate) const SECONDS_OF_DAY: u64 = 24 * 60 * 60;
 
 /// Collects this member's own view of a wallet, against which a request is validated.
 pub fn own<'a>(chain: &'a dyn Chain, share_state: &'a EpochState, marks: &'a [(ChainId, u32)]) -> Own<'a> {
-    Own { wallet: share_state.wallet(), keys: share_state.keys(), imported: share_state, marks, chain }
+    let enforcer = Some(share_state.enforcer().as_ref());
+    Own { wallet: share_state.wallet(), keys: share_state.keys(), imported: share_state, marks, chain, enforcer }
 }
 
 /// Gathers the facts on which the policy decides.

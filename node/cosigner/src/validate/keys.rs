@@ -1,6 +1,7 @@
 //! The keys of a wallet as this member knows them: those that sign, and those that count as change.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 
 use bitcoin::secp256k1::PublicKey;
 use bitcoin::{Amount, Script, ScriptBuf, Transaction};
@@ -9,7 +10,10 @@ use tss_wallet::keys::KeyRef;
 use tss_wallet::wallet::keychain::{AddressType, Branch, ChainId, KeyId, Keychains};
 
 use crate::env::chain::Chain;
+use crate::share::descriptors::Registered;
+use crate::share::enforcer::PolicyEnforcer;
 use crate::share::epoch::EpochState;
+use crate::validate::prevouts::Prevout;
 use crate::wire::OutputKey;
 use crate::wire::refusal::Refusal;
 
@@ -40,6 +44,8 @@ pub struct Own<'a> {
     /// The address high-water marks: the first unleased index of each chain.
     pub marks: &'a [(ChainId, u32)],
     pub chain: &'a dyn Chain,
+    /// Has the registered descriptors.
+    pub enforcer: Option<&'a PolicyEnforcer>,
 }
 
 /// A key that this member has derived itself.
@@ -91,9 +97,19 @@ impl Own<'_> {
         recent.filter_map(|index| self.keys.derive_cached(KeyId { chain, index })).any(|key| key.script == *script)
     }
 
+    /// The registered descriptor to which every input belongs. The inputs that a request names are not enough: an approval is bound
+    /// to the transaction, and could be used again for the quorum's own coins in it.
+    pub(super) fn paying_descriptor(&self, prevouts: &[Prevout]) -> Option<Arc<Registered>> {
+        let spent = prevouts.iter().map(|prevout| prevout.output.as_ref().filter(|_| prevout.certain));
+        let spent: Vec<_> = spent.collect::<Option<_>>()?;
+        let mut registered = self.enforcer?.registered(self.chain.scripts().as_ref()).into_iter();
+        registered.find(|descriptor| spent.iter().all(|coin| descriptor.contains(&coin.script_pubkey)))
+    }
+
     /// Separates payments from change. An output is change only if this member derives its script from a generated key on the
     /// internal branch, within the lease window. An imported key is never change: whoever imported it can still spend alone.
-    pub(super) fn outputs(&self, tx: &Transaction, change: &[OutputKey]) -> Result<Outputs, Refusal> {
+    /// The change of the descriptor that pays is change too.
+    pub(super) fn outputs(&self, tx: &Transaction, change: &[OutputKey], paying: Option<&Registered>) -> Result<Outputs, Refusal> {
         let mut proven = HashSet::new();
         let (mut sum, mut reach) = (Amount::ZERO, Vec::new());
         for claim in change {
@@ -111,6 +127,11 @@ impl Own<'_> {
             sum = sum.checked_add(output.value).ok_or_else(refused)?;
             if claim.key.index >= mark {
                 reach.push((claim.key.chain, claim.key.index + 1));
+            }
+        }
+        for (output, number) in tx.output.iter().zip(0_u32..) {
+            if paying.is_some_and(|descriptor| descriptor.is_change(&output.script_pubkey)) && proven.insert(number) {
+                sum = sum.checked_add(output.value).ok_or(Refusal::NotChange(number))?;
             }
         }
         let paid = tx.output.iter().zip(0_u32..).filter(|(_, number)| !proven.contains(number));

@@ -22,7 +22,7 @@ use crate::validate::dummy::{self, Slot};
 use crate::validate::keys::Outputs;
 use crate::validate::prevouts::{Prevout, fee, fee_at_most, prevouts};
 use crate::validate::scripts::{self, Lock, Signing};
-use crate::validate::sighash;
+use crate::validate::{proof, sighash};
 use crate::wire::idempotency::MAX_KEY_BYTES;
 use crate::wire::refusal::Refusal;
 use crate::wire::script_input::ScriptInput;
@@ -73,6 +73,46 @@ pub struct Checked {
     pub text: Option<String>,
     /// The script of the address that signs a message.
     pub signer: Option<ScriptBuf>,
+    /// Present if the message is a BIP322 proof.
+    pub proof: Option<Proof>,
+    /// The registered descriptor whose coins the transaction spends.
+    pub descriptor: Option<String>,
+}
+
+/// What a BIP322 proof has beside its text and its address.
+#[derive(Debug, Clone)]
+pub struct Proof {
+    /// The value of its coins.
+    pub amount: Amount,
+    /// The same request without its text.
+    pub as_spend: Spend,
+}
+
+impl Checked {
+    /// A request for signatures that is no transaction. It holds no coin, and no mempool tests it.
+    fn message(items: Vec<AnyKeyItem>, request: [u8; 32], text: String, signer: ScriptBuf) -> Self {
+        Self {
+            items,
+            txid: None,
+            inputs: Vec::new(),
+            own: Vec::new(),
+            request,
+            odd_sighashes: Vec::new(),
+            named: None,
+            spend: None,
+            change: Amount::ZERO,
+            reach: Vec::new(),
+            change_scripts: HashSet::new(),
+            dummy: None,
+            has_timelock: false,
+            crossing: None,
+            slots: None,
+            text: Some(text),
+            signer: Some(signer),
+            proof: None,
+            descriptor: None,
+        }
+    }
 }
 
 /// Checks a subject against this member's own keys, chain and mempool.
@@ -117,7 +157,8 @@ fn check_transaction(
     let signings = scripts::verify(own, psbt, &prevouts, inputs)?;
     let mut items = sighash::items(tx, &prevouts, &signings)?;
     let dummy = dummy::sign(psbt, &prevouts, &signings);
-    let Outputs { recipients, change: change_amount, reach } = own.outputs(tx, change)?;
+    let paying = own.paying_descriptor(&prevouts);
+    let Outputs { recipients, change: change_amount, reach } = own.outputs(tx, change, paying.as_deref())?;
     let txid = tx.compute_txid();
     let odd_sighashes = odd_sighashes(inputs);
     let coins: Vec<OutPoint> = tx.input.iter().map(|input| input.previous_output).collect();
@@ -137,6 +178,12 @@ fn check_transaction(
         unproven_prevout: sighash::unproven(own.keys.network(), &prevouts, &signings),
         may_sign_text: may_sign_text(&prevouts, inputs),
     };
+    let request = request_id(&own.wallet, &txid.to_byte_array(), &odd_sighashes, idempotency_key);
+    let crossing = signings.iter().find(|signing| signing.crosses_schemes()).map(|signing| signing.request.input);
+    if let Some(proof::Statement { text, signer, amount }) = proof::recognize(psbt, &prevouts, inputs, MAX_TEXT_BYTES)? {
+        let message = Checked::message(items.drain(part).collect(), request, text, signer);
+        return Ok(Checked { crossing, proof: Some(Proof { amount, as_spend: spend }), ..message });
+    }
     let named: BTreeSet<usize> = inputs.iter().map(|named| named.input as usize).collect();
     let others_signed = (0..).zip(&psbt.inputs).all(|(input, described)| is_final(described) || named.contains(&input));
     let is_whole = part.len() == items.len() && others_signed;
@@ -144,20 +191,22 @@ fn check_transaction(
         txid: Some(txid),
         inputs: coins,
         own: own_coins(&prevouts, &signings),
-        request: request_id(&own.wallet, &txid.to_byte_array(), &odd_sighashes, idempotency_key),
+        request,
         odd_sighashes,
         named: idempotency_key.map(|name| (name.to_owned(), txid)),
-        change_scripts: change_scripts(own, tx, change, &spend),
+        change_scripts: change_scripts(own, tx, change, &spend, paying.as_deref()),
         spend: Some(spend),
         change: change_amount,
         reach,
         dummy: Some(dummy.transaction),
         has_timelock: signings.iter().any(|signing| matches!(signing.lock, Lock::Script { has_timelock: true, .. })),
-        crossing: signings.iter().find(|signing| signing.crosses_schemes()).map(|signing| signing.request.input),
+        crossing,
         slots: is_whole.then(|| signings.iter().map(Slot::of).collect()).flatten(),
         items: items.drain(part).collect(),
         text: None,
         signer: None,
+        proof: None,
+        descriptor: paying.map(|descriptor| descriptor.text.clone()),
     })
 }
 
@@ -170,25 +219,8 @@ fn check_message(own: Own<'_>, text: &str, key: KeyRef, compressed: bool) -> Res
     let message = bitcoin::sign_message::signed_msg_hash(text).to_byte_array();
     // Bind the request id to the address: the same text signed by another address is a different statement.
     let of_address = sha256::Hash::hash(&[message.as_slice(), signer.as_bytes()].concat()).to_byte_array();
-    Ok(Checked {
-        items: vec![AnyKeyItem { key, method: SignMethod::Ecdsa, message }],
-        txid: None,
-        inputs: Vec::new(),
-        own: Vec::new(),
-        request: request_id(&own.wallet, &of_address, &[], None),
-        odd_sighashes: Vec::new(),
-        named: None,
-        spend: None,
-        change: Amount::ZERO,
-        reach: Vec::new(),
-        change_scripts: HashSet::new(),
-        dummy: None,
-        has_timelock: false,
-        crossing: None,
-        slots: None,
-        text: Some(text.to_owned()),
-        signer: Some(signer),
-    })
+    let items = vec![AnyKeyItem { key, method: SignMethod::Ecdsa, message }];
+    Ok(Checked::message(items, request_id(&own.wallet, &of_address, &[], None), text.to_owned(), signer))
 }
 
 /// The txid of the subject, if it is a decodable transaction.

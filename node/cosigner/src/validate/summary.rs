@@ -9,7 +9,7 @@ use tss_wallet::audit::{Entry, Kind};
 use tss_wallet::{MemberId, PartyIndex, SessionId};
 
 use crate::env::Chain;
-use crate::schema::approval::{Approval, Payment};
+use crate::schema::approval::{Approval, Details, Payment};
 use crate::share::epoch::EpochState;
 use crate::validate::request::Checked;
 use crate::wire::approval::Provenance;
@@ -68,7 +68,9 @@ pub(crate) fn described(chain: &dyn Chain, checked: &Checked) -> String {
         let text = checked.text.as_deref().unwrap_or_default();
         // Escape the text so that it stays on one line.
         let shown: String = text.escape_debug().take(MAX_LOGGED_TEXT).collect();
-        return format!("a message of {} bytes by {signer}: \"{shown}\"", text.len());
+        let funds = checked.proof.as_ref().map(|proof| proof.amount.display_in(bitcoin::Denomination::Bitcoin));
+        let form = funds.map(|funds| format!(", as a proof with coins of {funds} BTC")).unwrap_or_default();
+        return format!("a message of {} bytes by {signer}{form}: \"{shown}\"", text.len());
     };
     let mut out = String::from("pays ");
     for (position, (script, amount)) in spend.recipients.iter().take(MAX_LOGGED_PAYMENTS).enumerate() {
@@ -86,6 +88,9 @@ pub(crate) fn described(chain: &dyn Chain, checked: &Checked) -> String {
     match spend.fee {
         Some(fee) => out.push_str(&format!("; fee {}", fee.display_in(bitcoin::Denomination::Bitcoin))),
         None => out.push_str("; fee unknown"),
+    }
+    if let Some(descriptor) = &checked.descriptor {
+        out.push_str(&format!("; from the descriptor #{}", descriptor.rsplit('#').next().unwrap_or_default()));
     }
     let types: BTreeSet<String> = checked.odd_sighashes.iter().map(|(_, byte)| format!("{byte:#04x}")).collect();
     if !types.is_empty() {
@@ -116,6 +121,11 @@ pub(crate) fn approval_request(
         change_sat: checked.change.to_sat(),
         fee_sat: checked.spend.as_ref().and_then(|spend| spend.fee).map(bitcoin::Amount::to_sat),
         agreed: asking.agreed.iter().filter_map(|party| share_state.public().roster.member(*party).copied()).collect(),
+        details: Details {
+            proven_sat: checked.proof.as_ref().map(|proof| proof.amount.to_sat()),
+            has_unknown_text: checked.spend.as_ref().is_some_and(|spend| spend.may_sign_text),
+            descriptor: checked.descriptor.clone(),
+        },
         ..Approval::new(asking.coordinator, "", chain.now(), asking.approval_seconds)
     }
 }

@@ -32,6 +32,8 @@ pub enum Feature {
     Fallback = 7,
     /// The member keeps the guarantees of the manual that 0.3.0 lacks, and understands `Refusal::Expired`.
     Guarantees = 8,
+    /// The member judges a BIP322 proof as a message, and can register descriptors.
+    Proofs = 9,
 }
 
 impl Feature {
@@ -50,7 +52,8 @@ pub const CAPABILITIES: Capabilities = Capabilities {
         | Feature::SignedApprovals.mask()
         | Feature::Withdrawals.mask()
         | Feature::Fallback.mask()
-        | Feature::Guarantees.mask(),
+        | Feature::Guarantees.mask()
+        | Feature::Proofs.mask(),
 };
 
 /// What this member and one peer both speak.

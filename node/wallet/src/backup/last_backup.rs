@@ -1,10 +1,12 @@
-//! Tracks this member's last backup, and warns if the shares or the passphrase have changed since, or the policy was tightened.
+//! Tracks this member's last backup, and warns if the shares or the passphrase have changed since, the policy was tightened, or a
+//! descriptor was registered.
 
 use keyless_cosigner::EpochState;
 use keyless_cosigner::error::state::StateError;
 use keyless_cosigner::schema::keys::LAST_BACKUP;
 use keyless_cosigner::share::enforcer::policy_change::last_tightening;
 use keyless_rpc::wallet::backend::{BackupStatus, Warning, WarningKind};
+use tss_wallet::policy::REGISTERED_DESCRIPTORS;
 use tss_wallet::seal::Protection;
 use tss_wallet::store::{Batch, StoreError, Sync};
 use tss_wallet::{Epoch, Family, ShareStore, WalletDb};
@@ -22,6 +24,8 @@ pub(crate) struct BackupStamp {
     salt: Vec<u8>,
     /// The version of the last policy that tightened the one before it.
     tightening: u64,
+    /// How many descriptors were ever registered.
+    descriptors: u32,
 }
 
 impl BackupStamp {
@@ -36,7 +40,9 @@ impl BackupStamp {
             Protection::KeyFile => Vec::new(),
             Protection::Passphrase(params) => params.salt.to_vec(),
         };
-        Ok(Self { epoch, salt, tightening: last_tightening(db)? })
+        let registered = db.get(Family::Claims, REGISTERED_DESCRIPTORS)?.unwrap_or_default();
+        let descriptors = u32::try_from(String::from_utf8_lossy(&registered).lines().count()).unwrap_or(u32::MAX);
+        Ok(Self { epoch, salt, tightening: last_tightening(db)?, descriptors })
     }
 
     /// The row that records the backup. The backup holds it too, so that a restored wallet counts as backed up.
@@ -44,11 +50,15 @@ impl BackupStamp {
         (Family::Claims, LAST_BACKUP.to_vec(), self.value())
     }
 
-    /// The epoch as four big-endian bytes, the salt, and the last tightening as eight big-endian bytes unless it is 0.
+    /// The epoch as four big-endian bytes, the salt, the last tightening as eight, and the number of descriptors as four. Numbers
+    /// at the end are left out if they are 0.
     pub(super) fn value(&self) -> Vec<u8> {
         let mut value = [self.epoch.0.to_be_bytes().as_slice(), &self.salt].concat();
-        if self.tightening > 0 {
+        if self.tightening > 0 || self.descriptors > 0 {
             value.extend(self.tightening.to_be_bytes());
+        }
+        if self.descriptors > 0 {
+            value.extend(self.descriptors.to_be_bytes());
         }
         value
     }
@@ -56,8 +66,10 @@ impl BackupStamp {
     fn from_value(value: &[u8]) -> Option<Self> {
         let (epoch, rest) = value.split_first_chunk()?;
         let (salt, rest) = rest.split_at_checked(SALT_BYTES).unwrap_or((&[], rest));
-        let tightening = if rest.is_empty() { 0 } else { u64::from_be_bytes(rest.try_into().ok()?) };
-        Some(Self { epoch: Epoch(u32::from_be_bytes(*epoch)), salt: salt.to_vec(), tightening })
+        let (tightening, rest) = if rest.is_empty() { (&[0; 8], rest) } else { rest.split_first_chunk()? };
+        let tightening = u64::from_be_bytes(*tightening);
+        let descriptors = if rest.is_empty() { 0 } else { u32::from_be_bytes(rest.try_into().ok()?) };
+        Some(Self { epoch: Epoch(u32::from_be_bytes(*epoch)), salt: salt.to_vec(), tightening, descriptors })
     }
 
     /// Records that a backup with this stamp was verified, if it is the stamp of the share in use.
@@ -105,6 +117,9 @@ pub(crate) fn warning(share_state: &EpochState) -> Option<Warning> {
         (Ok(Some(last)), Ok(now)) if last.epoch < now.epoch => {
             Some(format!("{OUTDATED}: it is of epoch {}, and the shares are of epoch {}", last.epoch, now.epoch))
         }
+        (Ok(Some(last)), Ok(now)) if last.descriptors < now.descriptors => {
+            Some(format!("{OUTDATED}: a descriptor was registered since, and its coins cannot be found without it"))
+        }
         (Ok(Some(last)), Ok(now)) if last.tightening < now.tightening => {
             Some(format!("{OUTDATED}: the signing policy was tightened since, and a restore would undo that"))
         }
@@ -134,16 +149,20 @@ mod tests {
 
     #[test]
     fn the_row_is_pinned() {
-        let stamp = BackupStamp { epoch: Epoch(0x0102), salt: vec![7, 8], tightening: 0 };
+        let stamp = BackupStamp { epoch: Epoch(0x0102), salt: vec![7, 8], tightening: 0, descriptors: 0 };
         assert_eq!(stamp.row(), (Family::Claims, b"last-backup".to_vec(), vec![0, 0, 1, 2, 7, 8]));
+        let registered = BackupStamp { descriptors: 5, salt: Vec::new(), ..stamp };
+        assert_eq!(registered.value(), [0, 0, 1, 2, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 5]);
         assert_eq!(BackupStamp { tightening: 0x0304, ..stamp }.value(), [0, 0, 1, 2, 7, 8, 0, 0, 0, 0, 0, 0, 3, 4]);
     }
 
     #[test]
-    fn the_row_reads_back_with_and_without_a_salt_and_a_tightening() {
+    fn the_row_reads_back_with_and_without_each_optional_part() {
         for (salt_bytes, tightening) in [(0, 0), (0, 5), (SALT_BYTES, 0), (SALT_BYTES, 5)] {
-            let stamp = BackupStamp { epoch: Epoch(3), salt: vec![7; salt_bytes], tightening };
-            assert_eq!(BackupStamp::from_value(&stamp.value()), Some(stamp));
+            for descriptors in [0, 2] {
+                let stamp = BackupStamp { epoch: Epoch(3), salt: vec![7; salt_bytes], tightening, descriptors };
+                assert_eq!(BackupStamp::from_value(&stamp.value()), Some(stamp));
+            }
         }
     }
 }

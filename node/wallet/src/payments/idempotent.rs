@@ -20,11 +20,10 @@ use std::time::Duration;
 use bitcoin::{Amount, OutPoint, Transaction, TxOut, Txid};
 use keyless_cosigner::QuorumError;
 use keyless_cosigner::env::{Instant, sleep};
-use keyless_cosigner::protocol::gossip::payments::coins_of;
 use keyless_cosigner::protocol::idempotency::{self, KeyLease};
-use keyless_cosigner::protocol::requests::record::under_key;
+use keyless_cosigner::protocol::requests::record::{Record, under_key};
 use keyless_cosigner::schema::approval::{OPEN_SECONDS, OPEN_SECONDS_UNATTENDED};
-use keyless_cosigner::wire::idempotency::{PaymentClaim, digest, unsigned_txid};
+use keyless_cosigner::wire::idempotency::{PaymentClaim, unsigned_txid};
 use keyless_rpc::wallet::backend::{FeeReason, SendNote, Sent, SpendRequest};
 use tss_wallet::wallet::Wallet;
 use tss_wallet::wallet::record::TxRecord;
@@ -33,12 +32,13 @@ use crate::broadcast::gate::withdrawal;
 use crate::chain_sync::ChainSync;
 use crate::database::DatabaseError;
 use crate::ledger::SharedLedger;
+use crate::lineage::Relative;
 use crate::payments::attempts::POLL_INTERVAL;
 use crate::payments::error::{PaymentError, WaitError};
 use crate::payments::payer::Payer;
 use crate::payments::table::Active;
 use crate::payments::versions;
-use crate::quorum::Keys;
+use crate::quorum::{Keys, Quorum};
 
 /// Maximum number of attempts while members report other payments under the same idempotency key.
 const MAX_ATTEMPTS: u32 = 3;
@@ -128,7 +128,7 @@ impl IdempotentPayment<'_> {
             if let Some(txid) = self.find_payment(&lease).await? {
                 return already_paid(txid);
             }
-            self.check_unused_in_relatives()?;
+            self.check_unused_in_relatives().await?;
             if lease.was_queued() {
                 self.check_not_withdrawn(payment).await.map_err(PaymentError::from)?;
             }
@@ -148,7 +148,7 @@ impl IdempotentPayment<'_> {
                         attempts < MAX_ATTEMPTS && lease.ask().await.is_ok() && *lease.claims() != before;
                     // Another member's payment may have arrived meanwhile.
                     if !has_new_claims && self.find_payment(&lease).await?.is_none() {
-                        self.check_unused_in_relatives()?;
+                        self.check_unused_in_relatives().await?;
                         return Err(error.into());
                     }
                 }
@@ -158,21 +158,27 @@ impl IdempotentPayment<'_> {
 
     /// Fails if a payment was signed or waits under the key in a predecessor or a successor. An attempt that this wallet has begun
     /// may go on.
-    fn check_unused_in_relatives(&self) -> Result<(), SendError> {
+    async fn check_unused_in_relatives(&self) -> Result<(), SendError> {
         if self.keys.share_state.payments().payment(self.key).map_err(DatabaseError::from)?.is_some() {
             return Ok(());
         }
-        for relative in self.payer.lineage.relatives(self.keys) {
-            let (share_state, now) = (relative.share_state.as_ref(), self.payer.chain.now());
-            let signed = share_state.payments().payment(self.key).map_err(DatabaseError::from)?;
-            let mut coins = coins_of(share_state, &digest(self.key));
-            coins.extend(signed.into_iter().flat_map(|claim| claim.inputs));
-            let mut requests = under_key(share_state, self.key).into_iter().map(|record| record.at(share_state, now));
-            if coins.is_empty() && !requests.any(|record| record.state.is_waiting()) {
-                continue;
+        for Relative { name, share_state, ledger, .. } in self.payer.lineage.relatives(self.keys) {
+            let own = share_state.payments().payment(self.key).map_err(DatabaseError::from)?;
+            let (mut is_signed, mut coins) = (own.is_some(), Vec::from_iter(own.into_iter().flat_map(|own| own.inputs)));
+            // The signers refuse in any case. Asking them first spares the operators, and finds the payment.
+            if let Quorum::Network(cosigner) = &self.keys.quorum
+                && !is_signed
+                && let Ok(told) = idempotency::look_up(cosigner.key_leases(), &share_state, self.key).await
+            {
+                let claims = || told.claims().values();
+                is_signed = claims().any(|claim| told.witnesses(&claim.txid).0 >= share_state.threshold().into());
+                coins.extend(claims().flat_map(|claim| claim.inputs.clone()).chain(told.gossiped_coins()));
             }
-            let txid = relative.ledger.and_then(|ledger| self.paid_with(&ledger.lock(), coins.into_iter()));
-            return Err(SendError::UsedInRelative { key: self.key.to_owned(), wallet: relative.name, txid });
+            let txid = ledger.and_then(|ledger| self.paid_with(&ledger.lock(), coins.into_iter()));
+            let is_waiting = |record: Record| record.at(&share_state, self.payer.chain.now()).state.is_waiting();
+            if is_signed || txid.is_some() || under_key(&share_state, self.key).into_iter().any(is_waiting) {
+                return Err(SendError::UsedInRelative { key: self.key.to_owned(), wallet: name, txid });
+            }
         }
         Ok(())
     }

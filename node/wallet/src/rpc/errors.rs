@@ -419,7 +419,7 @@ impl Code for PolicyError {
             Self::NoKeys(_) => code::RPC_WALLET_ERROR,
             Self::Database(_) => code::RPC_DATABASE_ERROR,
             Self::Request(error) => error.code(),
-            Self::ApproverNotAMember { .. } => code::RPC_INVALID_PARAMETER,
+            Self::ApproverNotAMember { .. } | Self::Descriptor(..) | Self::Descriptors => code::RPC_INVALID_PARAMETER,
         }
     }
 }

@@ -78,7 +78,9 @@ impl Guarded for Handle {
     }
 
     fn loosenings(&self, old: &FullPolicy, new: &FullPolicy) -> Result<Vec<String>> {
-        Ok(old.loosenings_on(self.wallet.quorum.signing_keys()?.quorum.core().me(), new, &peer_name))
+        let keys = self.wallet.quorum.signing_keys()?;
+        crate::policy::check_descriptors(&keys, new)?;
+        Ok(old.loosenings_on(keys.quorum.core().me(), new, &peer_name))
     }
 
     async fn change_policy(&self, policy: FullPolicy) -> Result<u64> {

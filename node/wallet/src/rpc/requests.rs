@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use bitcoin::hex::DisplayHex;
 use bitcoin::{Amount, Txid};
+use keyless_cosigner::schema::approval::Details;
 use keyless_cosigner::lifecycle::{Event, State};
 use keyless_cosigner::protocol::requests::record::{self, GivenAnswer, Record};
 use keyless_cosigner::protocol::requests::rejections::{self, Invoice, Rejection, Subject};
@@ -105,6 +106,11 @@ pub(crate) fn note_shown(Keys { quorum, share_state }: &Keys, request: &[u8; 32]
 pub(crate) fn approval_context(keys: &Keys, request: &[u8; 32], now: u64) -> ApprovalContext {
     let mut context = payment_context(keys, request, now).unwrap_or_default();
     context.frozen_by = frozen_by(&keys.share_state);
+    if let Some((question, _)) = local_cosigners(keys).iter().find_map(|(_, held)| held.enforcer().approval(request)) {
+        let Details { proven_sat, has_unknown_text, descriptor } = question.details;
+        (context.proven, context.has_unknown_text) = (proven_sat.map(Amount::from_sat), has_unknown_text);
+        context.descriptor = descriptor;
+    }
     context
 }
 

@@ -137,7 +137,7 @@ pub trait Guarded: Send + Sync {
             return Err(RpcError::wallet("Error: this wallet does not support loosening_delay"));
         }
         if !policy.extensions.is_empty() {
-            return Err(RpcError::wallet("Error: this wallet does not support fee_budget"));
+            return Err(RpcError::wallet("Error: this wallet does not support fee_budget and descriptors"));
         }
         self.set_restricted_policy(policy.policy, policy.restrictions).await
     }

@@ -99,6 +99,12 @@ pub struct ApprovalContext {
     pub may_pay_twice: bool,
     /// Who has frozen the wallet on this member, and why.
     pub frozen_by: Option<String>,
+    /// For a BIP322 proof: the value of its coins.
+    pub proven: Option<bitcoin::Amount>,
+    /// The transaction has the form of a proof or of a signet block, and came without a text.
+    pub has_unknown_text: bool,
+    /// The registered descriptor that pays.
+    pub descriptor: Option<String>,
     /// The payer, as the asking member reports it.
     pub user: Option<String>,
     /// The payer's note.

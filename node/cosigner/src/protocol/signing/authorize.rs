@@ -64,6 +64,7 @@ impl Drop for Allowed {
 async fn ready(cx: Transport<'_>, share_state: &EpochState, checked: &Checked) -> Result<Option<PoolMark>, Refusal> {
     share_state.check_up_to_date()?;
     share_state.enforcer().check_schemes(checked.crossing)?;
+    share_state.enforcer().check_registered(checked.descriptor.as_ref())?;
     rollback::check_compared(cx, share_state).await?;
     if share_state.enforcer().wants_acceptance() { acceptable(cx.chain, checked).await } else { Ok(None) }
 }
@@ -194,6 +195,7 @@ async fn check_before_release(
     }
     share_state.check_up_to_date()?;
     share_state.enforcer().check_schemes(checked.crossing)?;
+    share_state.enforcer().check_registered(checked.descriptor.as_ref())?;
     let unchanged = allowed.acceptable_at.is_some_and(|mark| chain.pool_mark() == Some(mark));
     if share_state.enforcer().wants_acceptance() && !unchanged {
         acceptable(chain, checked).await?;

@@ -28,6 +28,7 @@ use std::time::Duration;
 use bitcoin::OutPoint;
 use futures::future::LocalBoxFuture;
 use keyless_p2p::cosigners::peer_id_of;
+use tss_wallet::policy::Denial;
 use tss_wallet::sign::LowR;
 use tss_wallet::sign::any_key::{AnyKeyItem, bytes_per_peer};
 use tss_wallet::{EcdsaMode, EcdsaModes, KeyShare, MemberId, PartyIndex, SessionId, Signature};
@@ -57,6 +58,7 @@ use crate::validate::request::{self, Checked};
 use crate::validate::summary::Requester;
 use crate::wire::approval::{Provenance, SignedApproval, repeated_id};
 use crate::wire::refusal::Refusal;
+use crate::wire::version::Feature;
 use crate::wire::{CoinChoice, SessionHeader, SignRequest, Subject, protocol13};
 
 pub use self::delegation::Delegation;
@@ -289,7 +291,7 @@ impl Request<'_> {
         self.agreed.borrow_mut().insert(self.share_state.me());
         let mut selection = Selection::after(self.share_state.failures().recent(Instant::now()));
         let result = self.rounds(&mut selection, &allowed).await;
-        let result = result.map_err(|error| self.name_lag(self.or_collision(error)));
+        let result = result.map_err(|error| self.name_lag(self.name_outdated(self.or_collision(error))));
         match &result {
             Ok(_) => self.coins.borrow_mut().iter_mut().for_each(ReservedCoins::signed),
             Err(error) => {
@@ -300,6 +302,26 @@ impl Request<'_> {
             }
         }
         result
+    }
+
+    /// Names the members that refuse only because their release knows neither proofs nor registered descriptors.
+    fn name_outdated(&self, mut error: QuorumError) -> QuorumError {
+        let what = match (&self.checked.proof, &self.checked.descriptor) {
+            (Some(_), _) => "a proof",
+            (None, Some(_)) => "the change of a registered descriptor",
+            (None, None) => return error,
+        };
+        if let QuorumError::NotEnough { missing, .. } | QuorumError::TimedOut { missing, .. } = &mut error {
+            for Missing { member, why } in &mut missing.0 {
+                if let Absence::Refused(refusal @ (Refusal::Policy(_) | Refusal::Mempool(_))) = why
+                    && !matches!(refusal, Refusal::Policy(Denial::Rejected(_)))
+                    && !self.cx.peers.negotiated(member).has(Feature::Proofs)
+                {
+                    *why = Absence::TakesForPayment { what, refusal: refusal.clone() };
+                }
+            }
+        }
+        error
     }
 
     /// Makes attempts with one signer set after another.

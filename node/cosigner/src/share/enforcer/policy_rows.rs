@@ -6,12 +6,12 @@
 //!
 //! [`Policy`]: tss_wallet::policy::Policy
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bitcoin::Network;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tss_wallet::policy::{Extensions, FullPolicy, Restrictions};
+use tss_wallet::policy::{Extensions, FullPolicy, REGISTERED_DESCRIPTORS, Restrictions};
 use tss_wallet::store::Batch;
 use tss_wallet::{Family, WalletDb};
 
@@ -120,6 +120,11 @@ pub(super) fn writes(db: &WalletDb, version: u64, full: &FullPolicy) -> Result<B
     let mut batch = unscheduling();
     for key in [RESTRICTED_POLICY, DELAYED_POLICY, FULL_POLICY] {
         batch.delete(Family::Claims, key);
+    }
+    if !full.extensions.descriptors.is_empty() {
+        let before = row(db, REGISTERED_DESCRIPTORS, |stored| String::from_utf8(stored.to_vec()).ok())?.unwrap_or_default();
+        let all = BTreeSet::from_iter(before.lines().chain(full.extensions.descriptors.iter().map(String::as_str)));
+        batch.put(Family::Claims, REGISTERED_DESCRIPTORS, Vec::from_iter(all).join("\n").into_bytes());
     }
     let is_plain = *full == FullPolicy::new(full.policy.clone(), Restrictions::default(), 0);
     if !is_plain {

@@ -169,3 +169,62 @@ async fn warnings_follow_the_export_and_the_age_of_the_coins() {
     wait_for("a reorganization brings the warning back", async || warnings(&node).await == ["open"]).await;
     node.manager.shutdown().await;
 }
+
+/// Mines coins of 1 BTC.
+async fn whole_coins(chain: &FakeChain, node: &Node, count: usize) -> Vec<OutPoint> {
+    let script = node.wallet("w").new_address("", AddressType::Bech32m).await.unwrap().script_pubkey();
+    let tx = spend(&[foreign_coin(0)], &vec![(&script, 100_000_000); count]);
+    chain.mine_only(std::slice::from_ref(&tx));
+    (0..).take(count).map(|vout| OutPoint::new(tx.compute_txid(), vout)).collect()
+}
+
+#[keyless_sim::test]
+async fn a_spend_by_the_fallback_key_raises_an_alarm_that_outlasts_a_restart_and_ends() {
+    let chain = Arc::new(FakeChain::new());
+    let node = Node::embedded(&chain).await;
+    create(&node, 1).await.unwrap();
+    let coins = whole_coins(&chain, &node, 2).await;
+    let take = |coin: OutPoint, witness: &[&[u8]]| {
+        let mut tx = spend(&[coin], &[(&stranger(0), 99_000_000)]);
+        tx.input[0].witness = bitcoin::Witness::from_slice(witness);
+        chain.mine_only(std::slice::from_ref(&tx));
+        tx.compute_txid()
+    };
+    take(coins[0], &[&[1; 64]]);
+    assert!(!warnings(&node).await.contains(&"spent"), "the key path is the quorum's");
+    let txid = take(coins[1], &[&[1; 64], &[0x51], &[0xc0; 33]]);
+    let entries = async |node: &Node| {
+        let log = node.wallet("w").audit_log(100, 0).await.unwrap();
+        log.iter().filter(|entry| entry.outcome == "fallback_spent" && entry.txid == Some(txid)).count()
+    };
+    wait_for("the audit log has the spend", async || entries(&node).await == 1).await;
+    let node = node.restart(&chain, None).await;
+    tokio::time::sleep(std::time::Duration::from_secs(5)).await;
+    assert!(warnings(&node).await.contains(&"spent"));
+    assert_eq!(entries(&node).await, 1);
+    chain.jump_clock(std::time::Duration::from_secs(31 * 86_400));
+    assert!(!warnings(&node).await.contains(&"spent"));
+    node.manager.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn a_renewal_shrinks_to_the_rule_and_an_unconfirmed_one_is_named() {
+    let chain = Arc::new(FakeChain::new());
+    let node = Node::embedded(&chain).await;
+    create(&node, 1).await.unwrap();
+    whole_coins(&chain, &node, 8).await;
+    let policy = |upkeep: Value| json!([{"test_acceptance": false, "max_tip_age": null, "rules": [upkeep]}]);
+    let mut upkeep = json!({"name": "upkeep", "action": "sign", "recipients": []});
+    call(&chain, &node, "setsigningpolicy", policy(upkeep.clone())).await;
+    // The rule allows 100,000 satoshis, which pay for two inputs at this rate and not for four.
+    let options = json!({"within": 100_000, "fee_rate": 500});
+    let first = call(&chain, &node, "renewcoins", options.clone()).await;
+    assert_eq!([&first["inputs"], &first["remaining"]], [2, 6]);
+    upkeep["fee_budget"] = json!({"amount": 0.01, "seconds": 86_400});
+    call(&chain, &node, "setsigningpolicy", policy(upkeep)).await;
+    let second = call(&chain, &node, "renewcoins", options).await;
+    assert_eq!((&second["inputs"], &second["unconfirmed_spends"]), (&json!(6), &json!([first["txid"]])));
+    let used = call(&chain, &node, "getsigningpolicy", json!([])).await["limits_used"][0]["used"].as_f64().unwrap();
+    assert!((used - first["fee"].as_f64().unwrap() - second["fee"].as_f64().unwrap()).abs() < 1e-9);
+    node.manager.shutdown().await;
+}

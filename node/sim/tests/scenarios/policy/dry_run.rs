@@ -30,14 +30,19 @@ async fn dry_run_reports_decision_and_reason_without_writing() {
     let [me, other] = [0, 1].map(|index| MemberId(cluster.nodes[index].options.identity.public_key()));
     let all = |action| strict(vec![rule("all", None, action)]);
     let in_a_day = Limit { amount: ONE, window_seconds: 86_400 };
-    let no_rule = Some("no rule of its policy allows this; to allow it, add a matching rule to rules".to_owned());
+    let closest = |rule: &str, condition: &str| {
+        Some(format!(
+            "no rule of its policy allows this; the rule \"{rule}\" comes closest, but fails on {condition}; to allow it, \
+             change that rule, or add a matching rule to rules"
+        ))
+    };
     // Inputs: policy and PSBT. Expected: decision, rule and reason.
     type Case<'a> = (Policy, &'a Psbt, &'a str, Option<&'a str>, Option<String>);
     let cases: [Case<'_>; 9] = [
         (all(Action::Sign), &whole, "sign", Some("all"), None),
         (all(Action::Ask), &whole, "ask", Some("all"), None),
         (all(Action::Refuse), &whole, "refuse", None, Some("its policy refuses this by the rule \"all\"; to allow it, change that rule in rules".to_owned())),
-        (strict(vec![rule("small", Some(ONE), Action::Sign)]), &whole, "refuse", None, no_rule.clone()),
+        (strict(vec![rule("small", Some(ONE), Action::Sign)]), &whole, "refuse", None, closest("small", "max_amount (49.9999 BTC is above 1.00 BTC)")),
         (
             strict(vec![rule("small", Some(ONE), Action::Sign), rule("large", None, Action::Ask)]),
             &whole,
@@ -46,7 +51,7 @@ async fn dry_run_reports_decision_and_reason_without_writing() {
             None,
         ),
         (limited("own", by(me)), &whole, "sign", Some("own"), None),
-        (limited("others", by(other)), &whole, "refuse", None, no_rule),
+        (limited("others", by(other)), &whole, "refuse", None, closest("others", "coordinators (it does not list the member that asks)")),
         (
             all(Action::Sign),
             &dear,

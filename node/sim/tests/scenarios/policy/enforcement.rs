@@ -75,8 +75,12 @@ async fn each_member_enforces_its_own_policy_and_the_error_shows_why() {
     assert_eq!(error.code, -4);
     for index in [1, 2] {
         let peer = cluster.nodes[index].options.identity.peer_id();
-        assert_missing!(error, peer, Absence::Refused(Refusal::Policy(Denial::NoRule)));
+        assert_missing!(error, peer, Absence::Refused(Refusal::Policy(denial)) if denial.is_no_rule());
     }
+    // The coordinator learns the rule and the condition. Only the member's own operator gets the figures.
+    assert!(error.message.contains("the rule \"small\" comes closest, but fails on max_amount;"), "{error}");
+    let log = wallets[2].audit_log(1, 0).await.unwrap();
+    assert!(log[0].detail.contains("fails on max_amount (2.00 BTC is above 1.00 BTC)"), "{log:?}");
     send(&wallets[0], ONE).await.unwrap();
     // The coordinator enforces its own policy too.
     wallets[0].set_signing_policy(strict(Vec::new())).await.unwrap();

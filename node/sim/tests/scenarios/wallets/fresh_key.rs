@@ -116,6 +116,50 @@ async fn coins_pass_the_limits_only_of_members_that_have_retired_the_wallet() {
 }
 
 #[keyless_sim::test]
+async fn a_successor_knows_what_its_predecessor_has_paid() {
+    let office = two_wallets(limited("sign", 0), &[0, 1]).await;
+    let on_new = async |member: usize, method: &str, params: Value| {
+        office.user(member, "operator").for_wallet("new").call(method, params).await
+    };
+    let invoice = json!({"address": supplier(), "amount": 0.5, "idempotency_key": "invoice-7"});
+    let paid = call(&office, 0, "sendtoaddress", invoice.clone()).await;
+    mine(&office.0.chain);
+    let moved = call(&office, 0, "movecoins", json!({"fee_rate": 50})).await;
+    call(&office, 0, "bumpfee", json!([moved["txid"], {"fee_rate": 80}])).await;
+    mine(&office.0.chain);
+    a_while().await;
+    assert_eq!(office.0.nodes[0].balance("w").await, Amount::ZERO, "the bump leaves nothing on the old key");
+
+    // Member 2 has not retired the wallet, and one member has not signed the invoice.
+    for member in 0..3 {
+        let error = on_new(member, "sendtoaddress", invoice.clone()).await.unwrap_err();
+        assert!(error.message.contains(paid.as_str().unwrap()) && error.message.contains("\"w\""), "{error}");
+        let draft = on_new(member, "walletcreatefundedpsbt", json!([[], [{supplier(): 0.5}]])).await.unwrap();
+        let unusual = on_new(member, "reviewpsbt", json!([draft["psbt"]])).await.unwrap()["unusual"].take();
+        assert_eq!([&unusual[0]["type"], &unusual[0]["wallet"], &unusual[1]["type"]], ["repeated", "w", "first_payment"]);
+        let statement = on_new(member, "exporthistory", json!([])).await.unwrap();
+        assert!(statement["csv"].as_str().unwrap().contains("Move from wallet w"), "{statement}");
+    }
+    let statement = call(&office, 1, "exporthistory", json!([])).await;
+    assert_eq!(statement["csv"].as_str().unwrap().matches("Move to wallet new").count(), 1, "{statement}");
+    let frozen = call(&office, 2, "freezewallet", json!(["theft"])).await;
+    assert!(frozen["warnings"][0].as_str().unwrap().contains("successor \"new\" is not frozen"), "{frozen}");
+    office.0.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn retiring_lists_what_the_successor_lacks() {
+    let office = two_wallets(limited("sign", 0), &[]).await;
+    call(&office, 0, "setwalletflag", json!(["avoid_reuse"])).await;
+    call(&office, 0, "setlabel", json!([supplier(), "Acme"])).await;
+    let warnings = call(&office, 0, "retirewallet", json!(["new"])).await["warnings"].to_string();
+    for lack in ["avoid_reuse", "the names of 1 of", "The total limit of 1.00 BTC in 1 day is removed"] {
+        assert!(warnings.contains(lack), "{lack}: {warnings}");
+    }
+    office.0.shutdown().await;
+}
+
+#[keyless_sim::test]
 async fn move_waits_for_the_loosening_delay_and_ends_with_the_retirement() {
     let office = two_wallets(limited("sign", 3_600), &[0, 1]).await;
     office.0.chain.jump_clock(Duration::from_secs(3_000));

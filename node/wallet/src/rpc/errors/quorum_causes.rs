@@ -105,7 +105,7 @@ fn of_absence(absence: &Absence) -> Reason {
         Absence::NotConfigured => Reason::NotConfigured,
         Absence::Offline { .. } | Absence::Silent => Reason::Offline,
         Absence::Stalled => Reason::TimedOut,
-        Absence::MustUpgrade(_) | Absence::NoImportedKeys | Absence::NoFallback | Absence::NoSignedApprovals => {
+        Absence::MustUpgrade(_) | Absence::TakesForPayment { .. } | Absence::NoImportedKeys | Absence::NoFallback | Absence::NoSignedApprovals => {
             Reason::UpgradeNeeded
         }
         Absence::NoShare | Absence::NeedsRepair | Absence::Unconfirmed => Reason::ShareOutdated,

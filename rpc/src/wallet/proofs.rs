@@ -1,0 +1,98 @@
+//! `signmessageproof`: BIP322. The proof is signed as any PSBT is, and each signer recognizes it by itself.
+
+use std::collections::HashSet;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use bitcoin::consensus::serialize;
+use bitcoin::{Amount, OutPoint, Psbt};
+use keyless_api::proofs::SignedProof;
+use tss_wallet::proof;
+
+use super::backend::{CoinState, Ledger, PsbtOptions, Result};
+use super::{params, select};
+use crate::args::{self, Args};
+use crate::backend::Ctx;
+use crate::declaration::prelude::*;
+use crate::error::RpcError;
+use crate::json::Value;
+
+pub(super) const METHODS: &[Declaration] = &[own("signmessageproof", Payer, Waits, answer!(signmessageproof))
+    .about(&[
+        "Has the quorum prove that it controls an address, and optionally coins (BIP322).",
+        "It works for every address type. Members judge the proof as a message, so their policies need \"messages\". It \
+         uses no limit, and holds and moves no coin. verifymessageproof checks it.",
+        "A proof of funds shows whoever gets it that its coins have one owner.",
+    ])
+    .params(params![
+        req("address", Kind::Str, "An address of this wallet."),
+        req("message", Kind::Str, "The text to sign.").text(),
+        OPTIONS.oneline("options").inner(params![
+            opt("coins", Kind::Arr, "Unspent coins of the wallet, as listunspent shows them. They make it a proof of funds.")
+                .default("none")
+                .contents(Shape::List(&[record(&[
+                    hex("txid", "The transaction that created the coin."),
+                    number("vout", "The coin's output index."),
+                ])])),
+        ]),
+    ])
+    .examples(&[r#"["<address>","This address is ours"]"#])];
+
+async fn signmessageproof(ctx: Ctx, args: Args) -> Result<SignedProof> {
+    let wallet = select::synced(&ctx).await?;
+    select::ensure_keys(wallet.as_ref())?;
+    select::ensure_unlocked(wallet.as_ref())?;
+    let script = params::address_script(args.str(0)?, ctx.wallets()?.network(), "Invalid address")?;
+    let (text, coins) = (args.str(1)?, coins(args.get(2))?);
+    let (is_mine, amount) = select::query(wallet.as_ref(), |ledger| (ledger.is_mine(&script), total(ledger, &coins)))?;
+    let signer = wallet.scripts().filter(|_| is_mine);
+    let signer = signer.ok_or_else(|| RpcError::wallet("Private key not available"))?;
+    let amount = amount?;
+
+    let to_spend = proof::to_spend(&script, text);
+    let psbt = Psbt::from_unsigned_tx(proof::to_sign(&to_spend, &coins));
+    let mut psbt = psbt.map_err(|error| RpcError::internal(error.to_string()))?;
+    proof::set_text(&mut psbt, text.as_bytes().to_vec());
+    psbt.inputs[0].non_witness_utxo = Some(to_spend);
+    let options = PsbtOptions { sign: true, sighash: None, bip32_derivs: false, finalize: true };
+    let signed = signer.update_psbt(psbt.to_string(), options).await?;
+    let Some(tx) = signed.tx else {
+        return Err(RpcError::wallet(
+            "Error: this wallet cannot complete the proof alone. Pass a BIP322 PSBT to each signer, here with \
+             walletprocesspsbt",
+        ));
+    };
+    let signature = match &tx.input[..] {
+        [only] if script.is_witness_program() => format!("smp{}", STANDARD.encode(serialize(&only.witness))),
+        [_] => format!("ful{}", STANDARD.encode(serialize(&tx))),
+        _ => format!("pof{}", signed.base64),
+    };
+    Ok(SignedProof { signature, amount: (!coins.is_empty()).then_some(amount) })
+}
+
+fn coins(options: &Value) -> Result<Vec<OutPoint>> {
+    // A misspelled option must not yield a proof that shows no funds.
+    if let Some((name, _)) = options.as_obj().unwrap_or_default().iter().find(|(name, _)| name != "coins") {
+        return Err(RpcError::type_error(format!("Unexpected key {name}")));
+    }
+    let Some(listed) = params::optional(options, "coins", args::arr_of)? else { return Ok(Vec::new()) };
+    let coins: Vec<OutPoint> = listed.iter().map(params::outpoint_of).collect::<Result<_>>()?;
+    let mut seen = HashSet::new();
+    match coins.iter().find(|coin| !seen.insert(**coin)) {
+        Some(coin) => Err(RpcError::invalid_parameter(format!("Invalid coins: {coin} is listed twice"))),
+        None if coins.is_empty() => {
+            Err(RpcError::invalid_parameter("Invalid coins: the list is empty. Name coins of listunspent, or leave it out"))
+        }
+        None => Ok(coins),
+    }
+}
+
+fn total(ledger: &dyn Ledger, coins: &[OutPoint]) -> Result<Amount> {
+    let value = |coin: &OutPoint| {
+        let unspent = ledger.own_output(coin).filter(|_| matches!(ledger.coin(coin), CoinState::Unspent { .. }));
+        unspent.map(|output| output.value).ok_or_else(|| {
+            RpcError::invalid_parameter(format!("Invalid coins: {coin} is no unspent coin of this wallet. See listunspent"))
+        })
+    };
+    coins.iter().map(value).sum()
+}

@@ -1,0 +1,75 @@
+//! A fee budget pays for transactions without payments, and nothing else uses it up.
+
+use super::*;
+
+fn budget(sat: u64, hours: u64) -> Limit {
+    Limit { amount: Amount::from_sat(sat), window_seconds: hours * HOUR }
+}
+
+fn upkeep(budget: Option<Limit>) -> FullPolicy {
+    let nobody = Conditions { recipients: Some(Vec::new()), ..Conditions::default() };
+    let policy = Policy { rules: vec![rule("upkeep", nobody, Action::Sign)], resign: true, ..open() };
+    let mut full = FullPolicy::new(policy, Restrictions::default(), 0);
+    full.extensions.fee_budgets.extend(budget.map(|budget| ("upkeep".to_owned(), budget)));
+    full
+}
+
+fn renewal(request: u8, coin: u8, fee: u64) -> Facts {
+    let fee = Some(Amount::from_sat(fee));
+    facts(request, Spend { recipients: Vec::new(), fee, vsize: Some(10_000), ..spend(&[coin], 1, 0) })
+}
+
+#[test]
+fn only_the_fees_of_recent_transactions_without_payments_count() {
+    let (policy, mut book) = (upkeep(Some(budget(500_000, 1))), SpendBook::default());
+    let is_signed = |facts: &Facts, book: &SpendBook| matches!(policy.judge(facts, book), Verdict::Sign { .. });
+    for signed in [facts(1, spend(&[1], 1, 100_000_000)), renewal(2, 2, 300_000)] {
+        book.insert(signed.request, Reservation::of(&signed).unwrap());
+    }
+    assert_eq!(book.fees_used(NOW, HOUR), Amount::from_sat(300_000));
+    assert_eq!([200_000, 200_001].map(|fee| is_signed(&renewal(3, 3, fee), &book)), [true, false]);
+    assert!(is_signed(&renewal(3, 2, 500_000), &book), "a bump counts instead of what it replaces");
+    assert!(is_signed(&Facts { block_time: Some(NOW + HOUR), ..renewal(3, 3, 500_000) }, &book));
+    assert!(!is_signed(&facts(3, spend(&[3], 1, 1)), &book), "the rule allows no payment");
+    assert_eq!(policy.memory_seconds(), Some(HOUR));
+}
+
+#[test]
+fn a_budget_loosens_unless_the_old_policy_allowed_as_much() {
+    let sign_all = FullPolicy::new(Policy { resign: true, ..open() }, Restrictions::default(), 0);
+    for (old, new, loosens) in [
+        (upkeep(None), Some(budget(100_000, 1)), false),
+        (upkeep(None), Some(budget(100_001, 1)), true),
+        (upkeep(Some(budget(1_000, 2))), Some(budget(999, 3)), false),
+        (upkeep(Some(budget(1_000, 2))), Some(budget(1_001, 2)), true),
+        (upkeep(Some(budget(1_000, 2))), Some(budget(1_000, 1)), true),
+        (upkeep(Some(budget(1_000_000, 2))), None, true),
+        (sign_all, Some(budget(1_000_000, 1)), false),
+    ] {
+        let new = upkeep(new);
+        assert_eq!(!old.loosenings(&new, &ToString::to_string).is_empty(), loosens, "{old:?} to {new:?}");
+        assert_eq!(old.tightened_by(&new), if loosens { old } else { new });
+    }
+}
+
+#[test]
+fn a_budget_needs_a_rule_that_signs_transactions_without_payments() {
+    let valid = upkeep(Some(budget(1, 1)));
+    assert_eq!(valid.extensions.validate(&valid.policy), Ok(()));
+    let any = Policy { rules: vec![rule("upkeep", Conditions::default(), Action::Sign)], ..open() };
+    assert_eq!(valid.extensions.validate(&any), Err(ExtensionError::BudgetRule("upkeep".to_owned())));
+    assert!(upkeep(Some(budget(1, 0))).extensions.validate(&valid.policy).is_err());
+}
+
+#[test]
+fn a_new_descriptor_waits_while_a_dropped_one_goes_at_once() {
+    let with = |texts: &[&str]| {
+        let mut full = upkeep(None);
+        full.extensions.descriptors = texts.iter().map(ToString::to_string).collect();
+        full
+    };
+    let (old, new) = (with(&["kept", "dropped"]), with(&["kept", "added"]));
+    let found = old.loosenings(&new, &ToString::to_string);
+    assert!(found.len() == 1 && found[0].contains("added"), "{found:?}");
+    assert_eq!(old.tightened_by(&new), with(&["kept"]));
+}
