@@ -23,6 +23,7 @@
 //! | `quorum` | a wallet's quorum, as the node reports it |
 //! | `upload` | forms with a backup file |
 //! | `view` | the layout, and components that show a request or an RPC result |
+//! | `waiting` | signing calls that outlast their form |
 //! | `login` | logging in and out |
 //! | `subscriptions`, `socket` | `/ws` |
 //! | `pages` | the routes, one module for each part of the console |
@@ -55,6 +56,7 @@ mod subscriptions;
 mod tls;
 mod upload;
 mod view;
+mod waiting;
 
 pub use config::Config;
 pub use feed::Feed;

@@ -13,6 +13,8 @@ mod fresh_key;
 mod members;
 mod overview;
 mod policy;
+mod proof;
+mod psbt;
 mod receive;
 mod recovery;
 mod send;
@@ -60,6 +62,11 @@ pub fn router(app: Arc<App>) -> Router {
         .route("/export/labels", post(exports::labels))
         .route("/export/descriptors", post(exports::descriptors))
         .route("/export/import", post(exports::import))
+        .route("/proof", get(proof::show).post(proof::verify))
+        .route("/proof/sign", post(proof::prove))
+        .route("/psbt", get(psbt::show).post(psbt::check))
+        .route("/psbt/sign", post(psbt::sign))
+        .route("/psbt/download", post(psbt::save))
         .route("/fallback", get(fallback::show))
         .route("/fallback/export", post(fallback::export))
         .route("/fallback/renew", post(fallback::renew))

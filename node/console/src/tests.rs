@@ -5,6 +5,7 @@ mod pages;
 mod paying;
 mod policy_forms;
 mod requests;
+mod signing;
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -40,6 +41,10 @@ const VIEWER: (&str, &str) = ("Authorization", "Basic dmlld2VyOnNlY3JldA==");
 #[derive(Default)]
 struct ScriptedNode {
     calls: Mutex<Vec<(String, Option<String>)>>,
+    /// The method and the parameters of every call.
+    params: Mutex<Vec<(String, String)>>,
+    /// `signmessageproof` waits while a test holds this.
+    approval: tokio::sync::Mutex<()>,
     refuses_clients: AtomicBool,
     /// Replaces the scripted signing policy.
     policy: Mutex<Option<Value>>,
@@ -65,6 +70,9 @@ impl Node for ScriptedNode {
         if method == "restorewallet" && self.limiting_roles(user).is_some() {
             return false;
         }
+        if ["signmessageproof", "walletprocesspsbt"].contains(&method) && self.limiting_roles(user).is_some() {
+            return false;
+        }
         user == "admin"
             || method == "listwallets"
             || (user == "reader" && !["listhistory", "sendpsbt"].contains(&method))
@@ -83,6 +91,10 @@ impl Node for ScriptedNode {
             return Err(CallError::forbidden(user, method));
         }
         self.calls.lock().push((method.to_owned(), wallet.map(str::to_owned)));
+        self.params.lock().push((method.to_owned(), params.to_owned()));
+        if method == "signmessageproof" {
+            drop(self.approval.lock().await);
+        }
         if let Some(quorum) = self.quorums.lock().get(wallet.unwrap_or_default()).filter(|_| method == "getquoruminfo")
         {
             return Ok(quorum.to_string());

@@ -100,7 +100,10 @@ pub async fn start<S: Signable>(page: &Page, subject: S) -> Response {
 pub async fn current<S: Signable>(page: &Page) -> Markup {
     let Some(id) = page.query.find("call") else { return html! {} };
     let Some(call) = Call::<S>::find(page, id) else {
-        return banner(Tone::Warn, html! { "The console no longer has this request's result. Enter the request again." });
+        return banner(
+            Tone::Warn,
+            html! { "The console no longer has this request's result. Enter the request again." },
+        );
     };
     let result = call.result();
     let (sessions, is_asked) = match result {

@@ -30,9 +30,10 @@ const PAYING: &str = "abandontransaction abortsigningsession bumpdeposit bumpfee
 /// Some that `help` leaves out.
 const HIDDEN: &str = "createconsolelink generatetoaddress invalidateblock sendmsgtopeer setmocktime";
 
-const READING_FORMS: &str = "/audit /export/descriptors /export/history /export/labels /logout";
+const READING_FORMS: &str = "/audit /export/descriptors /export/history /export/labels /logout /proof";
 const PAYING_FORMS: &str = "/addresses /coins /export/import /policy/test /receive /send /send/confirm \
-    /send/download /send/list /send/psbt /sessions/abort /wallet/note /wallet/transaction /fallback/renew /move/coins";
+    /send/download /send/list /send/psbt /sessions/abort /wallet/note /wallet/transaction /fallback/renew /move/coins \
+    /proof/sign /psbt /psbt/download /psbt/sign";
 
 fn words(text: &str) -> BTreeSet<&str> {
     text.split_whitespace().collect()

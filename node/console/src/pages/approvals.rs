@@ -79,6 +79,7 @@ fn card(page: &Page, request: &Request) -> Markup {
         listed: &[],
     };
     let people = html! {
+        @if let Some(descriptor) = &request.descriptor { dt { "Paid from" } dd.long { code { (descriptor) } } }
         dt { "Asked by" } dd { (person(page, &request.coordinator, request.user.as_deref())) }
         dt { "Answers" } dd { @if request.answers.is_empty() { span.muted { "None yet" } } (answers(page, &request.answers)) }
     };
@@ -127,7 +128,11 @@ fn other_subject(page: &Page, request: &Request) -> Markup {
     html! {
         @if let Some(signer) = &request.address {
             pre { (text) }
-            dl.facts { dt { "Address" } dd { (address(signer)) } dt { "Asked by" } dd { (asker.chip()) } }
+            dl.facts {
+                dt { "Address" } dd { (address(signer)) }
+                @if let Some(amount) = request.proven_funds() { dt { "Proves" } dd { strong { (btc(amount)) } } }
+                dt { "Asked by" } dd { (asker.chip()) }
+            }
         } @else {
             p { @for word in text.split_inclusive(' ') {
                 @if is_key(word) { code.key { (word) } } @else { (with_members(page, word, Name::full_chip)) }

@@ -202,14 +202,19 @@ pub async fn create_successor(page: Page) -> Response {
 
 pub async fn copy_policy(page: Page) -> Response {
     let copied = async {
-        let (new, current) = (page.rpc.for_wallet(Some(successor(&page)?)), Current::load(&page).await?);
+        let (new, mut current) = (page.rpc.for_wallet(Some(successor(&page)?)), Current::load(&page).await?);
         if current.info.policy.is_none() {
             return Err(CallError::invalid("The old wallet has no policy on this node."));
         }
         if new.get::<PolicyInfo>("getsigningpolicy").await?.version > 0 {
             return Err(CallError::invalid("The new wallet has a policy by now. Change it on its Policy page."));
         }
-        let warnings = new.act("setsigningpolicy", json!([current.policy.to_string()])).await?;
+        let descriptors = current.policy.as_object_mut().and_then(|policy| policy.remove("descriptors"));
+        let mut warnings = new.act("setsigningpolicy", json!([current.policy.to_string()])).await?;
+        warnings.extend(descriptors.map(|_| {
+            "The registered descriptors contain the old key, and were not copied. Move their coins separately."
+                .to_owned()
+        }));
         Ok(Outcome::done("The policy is copied. Its limits start unused.", &warnings))
     };
     finish(&page, copied.await)

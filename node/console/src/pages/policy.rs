@@ -15,7 +15,7 @@ use self::change::{Current, propose, question, scheduled};
 use self::rule::{lists_nobody, matches_everything};
 use crate::markup::format::{btc, duration};
 use crate::markup::icon::Icon;
-use crate::markup::{Tone, badge, banner, card, card_with, empty, hidden, table};
+use crate::markup::{Tone, badge, banner, card, card_with, copyable, empty, hidden, table};
 use crate::node::{CallError, CallResult};
 use crate::page::Page;
 use crate::quorum::Quorum;
@@ -161,6 +161,13 @@ fn summary(page: &Page, quorum: &Quorum, policy: Option<&Policy>) -> Markup {
             @if let Some(seconds) = policy.loosening_delay { dt { "Loosening delay" } dd { (duration(seconds)) } }
             dt { "Signature schemes" }
             dd { @if policy.cross_scheme != Some(false) { "Either key may sign by either scheme" } @else { "Each key signs only by its own" } }
+            @if !policy.descriptors.is_empty() {
+                dt { "Registered descriptors" }
+                dd.stack.long {
+                    p { "Their change counts as change. Their other keys may spend without this policy." }
+                    @for descriptor in &policy.descriptors { (copyable(descriptor)) }
+                }
+            }
             @if policy.distinct_approver { dt { "Approver" } dd { "Not the user who asks" } }
             @if permissions.iter().any(|(is_allowed, _)| *is_allowed) {
                 dt { "Also allowed" } dd { @for (is_allowed, text) in permissions { @if is_allowed { p { (text) } } } }

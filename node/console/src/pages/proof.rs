@@ -2,7 +2,7 @@
 
 use axum::response::Response;
 use keyless_api::books::Coins;
-use keyless_api::proof_check::ProofCheck;
+use keyless_api::proof_check::{ProofCheck, Verdict};
 use keyless_api::proofs::SignedProof;
 use maud::{Markup, html};
 use serde_json::{Value, json};
@@ -69,7 +69,7 @@ impl Signable for Claim {
     }
 }
 
-struct Verdict {
+struct Verified {
     check: ProofCheck,
     /// Whether the signature covers the text only with CR LF line ends.
     has_crlf: bool,
@@ -116,18 +116,21 @@ async fn content(page: &Page) -> Markup {
     }
 }
 
-fn verdict(Verdict { check, has_crlf }: &Verdict) -> Markup {
-    let (tone, text) = match check.result.as_str() {
-        "valid" => (Tone::Good, "The proof is valid for this address and text."),
-        "invalid" => (Tone::Bad, "The proof is invalid."),
-        _ => (Tone::Warn, "The result is inconclusive. Do not rely on this proof."),
+fn verdict(Verified { check, has_crlf }: &Verified) -> Markup {
+    let (tone, text) = match check.result {
+        Verdict::Valid => (Tone::Good, "The proof is valid for this address and text."),
+        Verdict::Invalid => (Tone::Bad, "The proof is invalid."),
+        Verdict::Inconclusive => (Tone::Warn, "The result is inconclusive. Do not rely on this proof."),
     };
     let content = html! {
         strong { (text) }
         @if let Some(reason) = &check.reason { p { bdi { (reason) } } }
         @if let Some(amount) = check.amount.filter(|_| tone == Tone::Good) {
+            @let missing = check.coins.iter().filter(|coin| !coin.unspent).count();
             p { "Of its coins, " strong { (btc(amount)) } " is unspent now." }
+            @if missing > 0 { p { "Not counted: " (count(missing, "coin")) ", spent or not in this node's chain." } }
         }
+        @if check.locktime.or(check.sequence).is_some() { p { "The proof has a lock time, before which its signer may be unable to spend." } }
         @if *has_crlf { p { "The signed text has Windows line ends (CR LF)." } }
     };
     banner(tone, content)
@@ -148,7 +151,9 @@ async fn confirmed_coins(rpc: &Client) -> CallResult<Vec<Value>> {
         }
     }
     if coins.is_empty() {
-        return Err(CallError::invalid("The wallet has no confirmed coins. Prove only the address, or wait for a block."));
+        return Err(CallError::invalid(
+            "The wallet has no confirmed coins. Prove only the address, or wait for a block.",
+        ));
     }
     Ok(coins)
 }
@@ -172,7 +177,7 @@ pub async fn prove(page: Page) -> Response {
     }
 }
 
-async fn check(page: &Page) -> CallResult<Verdict> {
+async fn check(page: &Page) -> CallResult<Verified> {
     let (Claim { address, text, .. }, node) = (Claim::typed(page), page.rpc.for_wallet(None));
     let signature: String = page.form.get("signature").split_whitespace().collect();
     if signature.is_empty() {
@@ -181,13 +186,13 @@ async fn check(page: &Page) -> CallResult<Verdict> {
     let check_text = |text: &str| node.call::<ProofCheck>("verifymessageproof", json!([address, signature, text]));
     let check = check_text(&text).await?;
     // A form cannot tell which line ends the pasted text had.
-    if check.result == "invalid" && text.contains('\n') {
+    if check.result == Verdict::Invalid && text.contains('\n') {
         let check = check_text(&text.replace('\n', "\r\n")).await?;
-        if check.result != "invalid" {
-            return Ok(Verdict { check, has_crlf: true });
+        if check.result != Verdict::Invalid {
+            return Ok(Verified { check, has_crlf: true });
         }
     }
-    Ok(Verdict { check, has_crlf: false })
+    Ok(Verified { check, has_crlf: false })
 }
 
 pub async fn verify(page: Page) -> Response {

@@ -21,8 +21,13 @@ use crate::waiting::{self, Call, Signable};
 const PATH: &str = "/psbt";
 const UNDECODABLE: i32 = -22;
 /// The fields of an input in `decodepsbt` that hold signatures.
-const SIGNATURE_FIELDS: [&str; 5] =
-    ["partial_signatures", "taproot_key_path_sig", "taproot_script_path_sigs", "final_scriptSig", "final_scriptwitness"];
+const SIGNATURE_FIELDS: [&str; 5] = [
+    "partial_signatures",
+    "taproot_key_path_sig",
+    "taproot_script_path_sigs",
+    "final_scriptSig",
+    "final_scriptwitness",
+];
 
 /// A PSBT, and what this member has made of it.
 #[derive(Clone)]
@@ -130,13 +135,16 @@ pub async fn show(page: Page) -> Response {
 async fn content(page: &Page) -> CallResult<Markup> {
     let Some(quorum) = Quorum::load(page).await? else { return Ok(layout::watch_only()) };
     let checked = page.outcome.shown::<Checked>().filter(|checked| checked.wallet == page.rpc.wallet);
+    let call = Call::<Checked>::find(page, page.query.get("call"));
+    let failed = call.as_ref().filter(|call| call.result().is_some_and(|result| result.is_err()));
+    let typed = page.typed_or("psbt", failed.map_or("", |call| &call.subject.psbt));
     let form = html! {
         label {
             "PSBT in base64"
-            textarea.mono name="psbt" rows="6" required spellcheck="false" { (page.typed("psbt")) }
+            textarea.mono name="psbt" rows="6" required spellcheck="false" { (typed) }
         }
         (file_into("psbt", "Or choose a PSBT file"))
-        button.primary[checked.is_none() && page.query.find("call").is_none()] { "Review the PSBT" }
+        button.primary[checked.is_none() && call.is_none()] { "Review the PSBT" }
     };
     Ok(html! {
         p.lead { "Add the quorum's signatures to a transaction from another program, such as a multisig wallet. This page never broadcasts." }

@@ -27,6 +27,8 @@ static SECTIONS: [Section; 7] = [
             ("/addresses", "Address book"),
             ("/fallback", "Fallback key"),
             ("/export", "Export and import"),
+            ("/proof", "Proofs"),
+            ("/psbt", "Sign a PSBT"),
         ],
     },
     Section {

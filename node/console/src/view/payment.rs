@@ -52,7 +52,7 @@ impl<'a> Summary<'a> {
         };
         html! {
             div {
-                @if self.payments.is_empty() { p { "Every output returns to this wallet." } } @else { p.value.large { (btc(paid)) } }
+                @if self.payments.is_empty() { p { "Every output returns to " (self.view.change_owner()) "." } } @else { p.value.large { (btc(paid)) } }
                 @if let [payment] = self.payments {
                     (self.recipient(payment, self.listed.first(), marks.values().next().copied().filter(|(finding, _)| finding.kind != Unusual::FirstPayment)))
                 } @else if !self.payments.is_empty() { p.muted { "to " (count(self.payments.len(), "recipient")) } }

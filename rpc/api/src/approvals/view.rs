@@ -2,6 +2,8 @@
 //!
 //! The console's pages and `keyless-cli -approve` lay it out, and word none of it themselves.
 
+mod proofs;
+
 use bitcoin::Amount;
 
 use super::{PaymentRequest, Request};
@@ -20,6 +22,10 @@ pub enum Purpose {
     /// Pays only the wallet's successor.
     Move,
     Message,
+    /// BIP322, without coins.
+    AddressProof,
+    /// BIP322, with coins.
+    FundsProof,
     Invitation,
     ShareChange,
 }
@@ -55,6 +61,8 @@ impl Purpose {
             Self::Transfer => "Transfer to self",
             Self::Move => "Move to a fresh key",
             Self::Message => "Message to sign",
+            Self::AddressProof => "Proof of address",
+            Self::FundsProof => "Proof of funds",
             Self::Invitation => "Invitation to a wallet",
             Self::ShareChange => "Change of shares",
         }
@@ -70,6 +78,7 @@ impl Purpose {
             Self::Transfer => "transfer",
             Self::Move => "move",
             Self::Message => "signature",
+            Self::AddressProof | Self::FundsProof => "proof",
             Self::Invitation => "invitation",
             Self::ShareChange => "change",
         }
@@ -169,7 +178,7 @@ impl<'a> View<'a> {
         let view = if request.txid.is_some() {
             Self::of_transaction(&request.payments, request.fee, request.replaces.as_ref())
         } else if request.address.is_some() || request.kind == "message" {
-            Self::plain(Purpose::Message)
+            Self::plain(proofs::purpose_of_text(request))
         } else if request.wallet.is_none() || matches!(request.kind.as_str(), "newwallet" | "takeshare") {
             Self::plain(Purpose::Invitation)
         } else {
@@ -204,6 +213,12 @@ impl<'a> View<'a> {
         self.is_frozen && self.purpose.is_signature()
     }
 
+    /// Where the change goes, as the words after "to".
+    pub fn change_owner(&self) -> &'static str {
+        let has_descriptor = self.question.is_some_and(|request| request.descriptor.is_some());
+        if has_descriptor { "the registered descriptor" } else { "this wallet" }
+    }
+
     /// The button that approves. There is none for a transaction that can never confirm.
     pub fn approve_label(&self) -> Option<String> {
         let when = if self.is_stopped() { " for after the freeze" } else { "" };
@@ -228,6 +243,13 @@ impl<'a> View<'a> {
         let mut banners = Vec::from_iter(self.freeze().into_iter().chain(self.replacement()));
         let mut add = |level, topic, text: String| banners.push(Banner { level, topic, text });
         if let Some(request) = self.question {
+            if let Some((level, text)) = proofs::banner(request, self.purpose) {
+                add(level, Topic::Other, text.to_owned());
+            }
+            if request.descriptor.is_some() {
+                let text = "This spends the coins of a registered descriptor, which has other keys too. Its change returns there.";
+                add(Level::Information, Topic::Other, text.to_owned());
+            }
             for input in request.sighash.iter().flatten() {
                 let text = format!(
                     "Input {} uses the sighash type {}. Anyone with that signature can change the transaction afterwards.",

@@ -20,9 +20,10 @@ pub fn lines(request: &Request, members: &Members, now: u64) -> Vec<String> {
     let view = View::of_request(request);
     let mut facts = if let Some(txid) = &request.txid {
         payment(request, view.purpose, txid, members)
-    } else if view.purpose == Purpose::Message {
+    } else if matches!(view.purpose, Purpose::Message | Purpose::AddressProof | Purpose::FundsProof) {
         let message = format!("\"{}\"", request.message.as_deref().unwrap_or_default());
-        vec![("Message", message), ("Address", request.address.clone().unwrap_or_default())]
+        let proven = request.proven_funds().map(btc).unwrap_or_default();
+        vec![("Message", message), ("Address", request.address.clone().unwrap_or_default()), ("Proves", proven)]
     } else {
         change(request, members)
     };
@@ -98,7 +99,8 @@ fn label(label: &Label, members: &Members) -> String {
 }
 
 fn payment(request: &Request, purpose: Purpose, txid: &str, members: &Members) -> Vec<(&'static str, String)> {
-    let mut facts = Vec::new();
+    let mut facts = Vec::from_iter(request.descriptor.clone().map(|descriptor| ("Paid from", descriptor)));
+    let change_owner = View::of_request(request).change_owner();
     for Payment { output, successor, label: known_as } in &request.payments {
         let recipient = output.address.clone().unwrap_or_else(|| format!("the script {}", output.script));
         let successor = successor.as_ref().map(|name| format!(", of this wallet's successor {name:?}"));
@@ -106,11 +108,11 @@ fn payment(request: &Request, purpose: Purpose, txid: &str, members: &Members) -
         facts.extend(known_as.iter().map(|known_as| ("Label", label(known_as, members))));
     }
     if facts.is_empty() {
-        facts.push(("Pays", "nobody; all outputs are this wallet's change".to_owned()));
+        facts.push(("Pays", format!("nobody; all outputs are {change_owner}'s change")));
     }
     facts.extend(request.replaces.iter().flat_map(|replaces| originals(replaces, purpose)));
     facts.push(("Fee", request.fee.map_or_else(|| "UNKNOWN; it could be any amount".to_owned(), btc)));
-    facts.push(("Change", format!("{} back to this wallet", btc(request.change))));
+    facts.push(("Change", format!("{} back to {change_owner}", btc(request.change))));
     facts.push(("Txid", txid.to_owned()));
     facts.extend(summary(request, members));
     facts
@@ -189,6 +191,17 @@ mod tests {
             let request = Value::parse(&format!(r#"{{"id":"01","txid":"ff00",{part}}}"#)).unwrap();
             let error = decode::<Request>("listpendingapprovals", &request).unwrap_err().to_string();
             assert!(error.starts_with("Cannot read the result of listpendingapprovals: invalid type"), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_proof_shows_its_amount_and_a_payment_its_descriptor() {
+        let proof = shown(r#"{"id":"01","kind":"message","message":"Audit","address":"x","proven":1.5}"#);
+        assert!(proof[0].contains("Proof of funds") && proof[4].contains("moves no coin"), "{proof:?}");
+        assert_eq!(proof[1..4], ["  Message:   \"Audit\"", "  Address:   x", "  Proves:    1.5 BTC"]);
+        let payment = shown(r#"{"txid":"ff00","descriptor":"wsh(a)","change":1,"unknown_text":true}"#).join("\n");
+        for text in ["Paid from: wsh(a)", "1 BTC back to the registered descriptor", "WARNING:   This has the form"] {
+            assert!(payment.contains(text), "{payment}");
         }
     }
 
