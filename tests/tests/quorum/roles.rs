@@ -26,7 +26,7 @@ const READING: &str = "analyze combine compare convert createconsolelink createm
 const PAYING: &str = "abandontransaction abortsigningsession bumpdeposit bumpfee cancelpayment fundrawtransaction \
     getnewaddress getrawchangeaddress importlabels lockunspent psbtbumpfee removereceiverequest send sendall sendmany \
     sendpsbt sendrawtransaction sendtoaddress setlabel setreceiverequest signmessage signrawtransactionwithwallet \
-    setnote submitpackage walletcreatefundedpsbt walletprocesspsbt movecoins renewcoins";
+    setnote submitpackage walletcreatefundedpsbt walletprocesspsbt movecoins renewcoins signmessageproof";
 /// Some that `help` leaves out.
 const HIDDEN: &str = "createconsolelink generatetoaddress invalidateblock sendmsgtopeer setmocktime";
 
