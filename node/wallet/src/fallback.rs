@@ -96,15 +96,7 @@ pub(crate) fn warnings(ledger: &SharedLedger, keys: &Keys) -> Vec<Warning> {
         );
         warnings.push(due.near.advise(Warning::new(WarningKind::FallbackNear, message), with_remedy));
     }
-    warnings.extend(terms.origin_problem().map(|problem| {
-        Warning::new(
-            WarningKind::FallbackOrigin,
-            format!("A signing device may not recognize its fallback key: {problem}."),
-        )
-        .explain(" Have the holder sign a test sweep. If that fails, move the coins to a wallet with the right origin")
-        .advise(" (createwallet and retirewallet)")
-        .explain(".")
-    }));
+    warnings.extend(terms.origin_problem().map(|problem| Warning::new(WarningKind::FallbackOrigin, problem)));
     warnings.extend(unexported(keys.share_state.db(), leased));
     warnings
 }

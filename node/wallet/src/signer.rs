@@ -17,7 +17,6 @@ use keyless_cosigner::protocol::signing::coordinator::{self, Terms};
 use keyless_cosigner::wire::Subject;
 use keyless_cosigner::wire::script_input::{ScriptInput, SpendPath};
 use keyless_rpc::wallet::backend::{InputError, PrevOut, PsbtOptions, SighashType, SignedTransaction};
-use tss_wallet::{Signature, proof};
 use tss_wallet::keys::KeyRef;
 use tss_wallet::wallet::engine::satisfy::{
     InputSurvey, PsbtJob, PsbtOutline, TransactionJob, UpdatedPsbt, WalletInput,
@@ -27,6 +26,7 @@ use tss_wallet::wallet::message::{MessageError, encode_message_signature, encode
 use tss_wallet::wallet::signing::{
     GroupSignature, RawSigned, SighashChoice, SighashKind, SigningItem, UnknownSighash, apply_signatures,
 };
+use tss_wallet::{Signature, proof};
 
 use crate::chain_view::ChainView;
 use crate::ledger::SharedLedger;

@@ -80,9 +80,9 @@ fn coins(options: &Value) -> Result<Vec<OutPoint>> {
     let mut seen = HashSet::new();
     match coins.iter().find(|coin| !seen.insert(**coin)) {
         Some(coin) => Err(RpcError::invalid_parameter(format!("Invalid coins: {coin} is listed twice"))),
-        None if coins.is_empty() => {
-            Err(RpcError::invalid_parameter("Invalid coins: the list is empty. Name coins of listunspent, or leave it out"))
-        }
+        None if coins.is_empty() => Err(RpcError::invalid_parameter(
+            "Invalid coins: the list is empty. Name coins of listunspent, or leave it out",
+        )),
         None => Ok(coins),
     }
 }
@@ -91,7 +91,9 @@ fn total(ledger: &dyn Ledger, coins: &[OutPoint]) -> Result<Amount> {
     let value = |coin: &OutPoint| {
         let unspent = ledger.own_output(coin).filter(|_| matches!(ledger.coin(coin), CoinState::Unspent { .. }));
         unspent.map(|output| output.value).ok_or_else(|| {
-            RpcError::invalid_parameter(format!("Invalid coins: {coin} is no unspent coin of this wallet. See listunspent"))
+            RpcError::invalid_parameter(format!(
+                "Invalid coins: {coin} is no unspent coin of this wallet. See listunspent"
+            ))
         })
     };
     coins.iter().map(value).sum()

@@ -25,7 +25,9 @@ use std::sync::Arc;
 use bitcoin::{Amount, Network, OutPoint};
 use parking_lot::{Mutex, MutexGuard};
 use tss_wallet::audit::{self, AuditError, Entry, Head};
-use tss_wallet::policy::{ClosestRule, Denial, Facts, FullPolicy, Reservation, Restrictions, Spend, SpendBook, Subject, Verdict};
+use tss_wallet::policy::{
+    ClosestRule, Denial, Facts, FullPolicy, Reservation, Restrictions, Spend, SpendBook, Subject, Verdict,
+};
 use tss_wallet::store::{Batch, Sync};
 use tss_wallet::wallet::engine::ScriptEngine;
 use tss_wallet::{Family, MemberId, WalletDb};
@@ -163,7 +165,12 @@ impl PolicyEnforcer {
             refusals,
             awaiting,
         };
-        let enforcer = Self { db, state: Mutex::new(state), changing_policy: Mutex::default(), descriptors: DescriptorCache::default() };
+        let enforcer = Self {
+            db,
+            state: Mutex::new(state),
+            changing_policy: Mutex::default(),
+            descriptors: DescriptorCache::default(),
+        };
         enforcer.follow_accepted_loss()?;
         Ok(enforcer)
     }

@@ -52,13 +52,15 @@ pub(super) fn change_scripts(
     let outputs = change.iter().filter_map(|claim| tx.output.get(claim.output as usize));
     let mut scripts: HashSet<ScriptBuf> = outputs.map(|output| output.script_pubkey.clone()).collect();
     let is_registered = |script: &Script| paying.is_some_and(|descriptor| descriptor.is_change(script));
-    scripts.extend(tx.output.iter().map(|output| &output.script_pubkey).filter(|script| is_registered(script)).cloned());
+    scripts
+        .extend(tx.output.iter().map(|output| &output.script_pubkey).filter(|script| is_registered(script)).cloned());
     let others = conflicts(own.chain, spend).flat_map(|(_, conflict)| {
         Vec::from_iter(other_outputs(&conflict, spend).into_iter().flatten().map(|(_, script)| script.to_owned()))
     });
     let unknown = others.filter(|script| !scripts.contains(script)).take(MAX_CHANGE_SEARCHES);
     // One output that is not change already makes the request more than a fee bump.
-    let found: Vec<ScriptBuf> = unknown.take_while(|script| is_registered(script) || own.is_recent_change(script)).collect();
+    let found: Vec<ScriptBuf> =
+        unknown.take_while(|script| is_registered(script) || own.is_recent_change(script)).collect();
     scripts.extend(found);
     scripts
 }

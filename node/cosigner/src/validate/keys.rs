@@ -108,11 +108,16 @@ impl Own<'_> {
 
     /// Separates payments from change. An output is change only if this member derives its script from a generated key on the
     /// internal branch, within the lease window. An imported key is never change: whoever imported it can still spend alone.
-    /// The change of the descriptor that pays is change too.
-    pub(super) fn outputs(&self, tx: &Transaction, change: &[OutputKey], paying: Option<&Registered>) -> Result<Outputs, Refusal> {
+    /// If a registered descriptor pays, only its own change counts: the quorum alone could spend the wallet's.
+    pub(super) fn outputs(
+        &self,
+        tx: &Transaction,
+        change: &[OutputKey],
+        paying: Option<&Registered>,
+    ) -> Result<Outputs, Refusal> {
         let mut proven = HashSet::new();
         let (mut sum, mut reach) = (Amount::ZERO, Vec::new());
-        for claim in change {
+        for claim in change.iter().filter(|_| paying.is_none()) {
             let refused = || Refusal::NotChange(claim.output);
             let output = tx.output.get(claim.output as usize).ok_or_else(refused)?;
             let mark = self.mark(claim.key.chain);

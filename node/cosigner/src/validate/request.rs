@@ -180,7 +180,8 @@ fn check_transaction(
     };
     let request = request_id(&own.wallet, &txid.to_byte_array(), &odd_sighashes, idempotency_key);
     let crossing = signings.iter().find(|signing| signing.crosses_schemes()).map(|signing| signing.request.input);
-    if let Some(proof::Statement { text, signer, amount }) = proof::recognize(psbt, &prevouts, inputs, MAX_TEXT_BYTES)? {
+    if let Some(proof::Statement { text, signer, amount }) = proof::recognize(psbt, &prevouts, inputs, MAX_TEXT_BYTES)?
+    {
         let message = Checked::message(items.drain(part).collect(), request, text, signer);
         return Ok(Checked { crossing, proof: Some(Proof { amount, as_spend: spend }), ..message });
     }

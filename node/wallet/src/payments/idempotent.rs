@@ -164,7 +164,8 @@ impl IdempotentPayment<'_> {
         }
         for Relative { name, share_state, ledger, .. } in self.payer.lineage.relatives(self.keys) {
             let own = share_state.payments().payment(self.key).map_err(DatabaseError::from)?;
-            let (mut is_signed, mut coins) = (own.is_some(), Vec::from_iter(own.into_iter().flat_map(|own| own.inputs)));
+            let (mut is_signed, mut coins) =
+                (own.is_some(), Vec::from_iter(own.into_iter().flat_map(|own| own.inputs)));
             // The signers refuse in any case. Asking them first spares the operators, and finds the payment.
             if let Quorum::Network(cosigner) = &self.keys.quorum
                 && !is_signed

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use bitcoin::hex::DisplayHex;
 use bitcoin::{Amount, Txid};
-use keyless_cosigner::schema::approval::Details;
 use keyless_cosigner::lifecycle::{Event, State};
 use keyless_cosigner::protocol::requests::record::{self, GivenAnswer, Record};
 use keyless_cosigner::protocol::requests::rejections::{self, Invoice, Rejection, Subject};
 use keyless_cosigner::protocol::requests::versions::may_pay_twice;
+use keyless_cosigner::schema::approval::Details;
 use keyless_cosigner::wire::approval::user_name;
 use keyless_cosigner::wire::course::{Ending, MAX_RECIPIENTS, Matter};
 use keyless_cosigner::{EpochState, peer_name};

@@ -104,7 +104,7 @@ fn lose_deposit(quorum: &Quorum, wallet: &RpcClient) {
 /// Retires a wallet for `fallback`, and moves one of its three coins.
 fn move_to_fallback_wallet(quorum: &Quorum, retired: &[RpcClient; 3], dir: &Path) {
     let key = Xpub::from_priv(&Secp256k1::new(), &Xpriv::new_master(Network::Regtest, &[9; 32]).unwrap());
-    let terms = json!({"keys": [format!("[00000009/86h/1h/0h]{key}")], "threshold": 1, "blocks": 52_560});
+    let terms = json!({"keys": [format!("[00000009]{key}")], "threshold": 1, "blocks": 52_560});
     let successor = create(quorum, "fallback", json!({ "fallback": terms }));
     successor[0].call("exportfallback", json!([]));
     for (member, wallet) in successor.iter().enumerate() {

@@ -122,7 +122,8 @@ pub(super) fn writes(db: &WalletDb, version: u64, full: &FullPolicy) -> Result<B
         batch.delete(Family::Claims, key);
     }
     if !full.extensions.descriptors.is_empty() {
-        let before = row(db, REGISTERED_DESCRIPTORS, |stored| String::from_utf8(stored.to_vec()).ok())?.unwrap_or_default();
+        let before =
+            row(db, REGISTERED_DESCRIPTORS, |stored| String::from_utf8(stored.to_vec()).ok())?.unwrap_or_default();
         let all = BTreeSet::from_iter(before.lines().chain(full.extensions.descriptors.iter().map(String::as_str)));
         batch.put(Family::Claims, REGISTERED_DESCRIPTORS, Vec::from_iter(all).join("\n").into_bytes());
     }

@@ -85,7 +85,14 @@ impl Member {
     }
 
     pub fn own(&self) -> Own<'_> {
-        Own { wallet: WalletId([1; 32]), keys: &self.keys, imported: self, marks: &self.marks, chain: &self.chain, enforcer: None }
+        Own {
+            wallet: WalletId([1; 32]),
+            keys: &self.keys,
+            imported: self,
+            marks: &self.marks,
+            chain: &self.chain,
+            enforcer: None,
+        }
     }
 }
 

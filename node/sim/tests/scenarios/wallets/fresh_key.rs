@@ -136,7 +136,10 @@ async fn a_successor_knows_what_its_predecessor_has_paid() {
         assert!(error.message.contains(paid.as_str().unwrap()) && error.message.contains("\"w\""), "{error}");
         let draft = on_new(member, "walletcreatefundedpsbt", json!([[], [{supplier(): 0.5}]])).await.unwrap();
         let unusual = on_new(member, "reviewpsbt", json!([draft["psbt"]])).await.unwrap()["unusual"].take();
-        assert_eq!([&unusual[0]["type"], &unusual[0]["wallet"], &unusual[1]["type"]], ["repeated", "w", "first_payment"]);
+        assert_eq!(
+            [&unusual[0]["type"], &unusual[0]["wallet"], &unusual[1]["type"]],
+            ["repeated", "w", "first_payment"]
+        );
         let statement = on_new(member, "exporthistory", json!([])).await.unwrap();
         assert!(statement["csv"].as_str().unwrap().contains("Move from wallet w"), "{statement}");
     }

@@ -105,9 +105,11 @@ fn of_absence(absence: &Absence) -> Reason {
         Absence::NotConfigured => Reason::NotConfigured,
         Absence::Offline { .. } | Absence::Silent => Reason::Offline,
         Absence::Stalled => Reason::TimedOut,
-        Absence::MustUpgrade(_) | Absence::TakesForPayment { .. } | Absence::NoImportedKeys | Absence::NoFallback | Absence::NoSignedApprovals => {
-            Reason::UpgradeNeeded
-        }
+        Absence::MustUpgrade(_)
+        | Absence::TakesForPayment { .. }
+        | Absence::NoImportedKeys
+        | Absence::NoFallback
+        | Absence::NoSignedApprovals => Reason::UpgradeNeeded,
         Absence::NoShare | Absence::NeedsRepair | Absence::Unconfirmed => Reason::ShareOutdated,
         Absence::Banned | Absence::Suspended | Absence::Removed => Reason::Suspended,
         Absence::ChainBehind { .. } | Absence::OtherChain { .. } => Reason::ChainBehind,
