@@ -5,12 +5,14 @@
 //! | `blockchain`, `transactions`, `hidden` | rows that Core's handlers answer |
 //! | `net` | the Bitcoin network, over [`crate::backend::Network`] |
 //! | `control` | help, stop, uptime |
+//! | `proofs` | verifymessageproof |
 //! | `regtest` | faucet |
 
 mod blockchain;
 pub(crate) mod control;
 mod hidden;
 mod net;
+mod proofs;
 mod regtest;
 mod transactions;
 
@@ -28,6 +30,7 @@ pub(crate) const GROUPS: &[Group] = &[
     ("Hidden", hidden::METHODS),
     ("Network", net::METHODS),
     ("Control", control::METHODS),
+    ("Verifying proofs", proofs::METHODS),
     ("Regtest", regtest::METHODS),
 ];
 

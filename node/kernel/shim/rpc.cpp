@@ -1,4 +1,5 @@
 // Core's RPC table for the Rust side.
+#include "proofs.h"
 #include "state.h"
 
 #include <rpc/protocol.h>
@@ -26,6 +27,9 @@ UniValue Execute(kl_in method, kl_in params, kl_in uri, kl_in user, kl_in peer, 
         throw JSONRPCError(RPC_PARSE_ERROR, "Parse error");
     } else if (!request.params.isArray() && !request.params.isObject()) {
         throw JSONRPCError(RPC_INVALID_REQUEST, "Params must be an array or object");
+    }
+    if (request.strMethod == "keyless_checkproof") {
+        return CheckProof(request.params[0].get_str(), request.params[1].get_str(), request.params[2].get_str());
     }
     std::unique_lock no_walks{TheState().coins_db_mutex, std::defer_lock};
     if (request.strMethod == "loadtxoutset") no_walks.lock();

@@ -114,7 +114,7 @@ fn is_ours(method: &Method) -> bool {
     match method.category {
         Category::Wallet | Category::Zmq => true,
         Category::RawTransactions => matches!(method.handler, Handler::Local(_)),
-        Category::Mining => method.new,
+        Category::Mining | Category::Util => method.new,
         _ => false,
     }
 }
@@ -169,9 +169,10 @@ mod tests {
     fn groups_and_names_are_sorted_as_core_sorts_them() {
         let kernel =
             "== Control ==\nstop\n\n== Rawtransactions ==\nanalyzepsbt \"psbt\"\n\n== Util ==\nvalidateaddress";
-        // faucet and ZMQ are answered here. Their groups are sorted in.
+        // faucet, verifymessageproof and ZMQ are answered here. Their groups are sorted in.
         let text = overview(kernel, false);
         let merged = kernel.replace("== Raw", "== Mining ==\nfaucet \"address\" ( amount )\n\n== Raw");
-        assert_eq!(text, format!("{merged}\n\n== Zmq ==\ngetzmqnotifications"));
+        let verify = r#"verifymessageproof "address" "signature" "message""#;
+        assert_eq!(text, format!("{merged}\n{verify}\n\n== Zmq ==\ngetzmqnotifications"));
     }
 }
