@@ -10,7 +10,7 @@ use serde_json::{Map, Value, json};
 
 use super::policy::decision;
 use crate::markup::format::{abbreviated, btc};
-use crate::markup::{Tone, badge, card, copyable, file_into, hidden, table};
+use crate::markup::{Tone, badge, banner, card, copyable, file_into, hidden, table};
 use crate::node::{CallError, CallResult, Client};
 use crate::page::{Page, download};
 use crate::quorum::Quorum;
@@ -46,6 +46,11 @@ impl PartialEq for Checked {
 impl Checked {
     fn txid(&self) -> &str {
         self.decision.txid.as_deref().unwrap_or_default()
+    }
+
+    /// A proof has no amounts, and neither has a PSBT that this member could not check.
+    fn has_amounts(&self) -> bool {
+        !self.decision.payments.is_empty() || self.decision.change > Amount::ZERO || self.decision.fee.is_some()
     }
 }
 
@@ -94,8 +99,6 @@ impl Signable for Checked {
 
     fn describe(&self, _: &Page) -> Markup {
         let Decision { payments, change, fee, .. } = &self.decision;
-        // A proof has no amounts, and neither has a PSBT that this member could not check.
-        let has_amounts = !payments.is_empty() || *change > Amount::ZERO || fee.is_some();
         html! {
             @if !payments.is_empty() {
                 (table(&["Pays", ">Amount"], html! {
@@ -103,7 +106,7 @@ impl Signable for Checked {
                 }))
             }
             dl.facts {
-                @if has_amounts {
+                @if self.has_amounts() {
                     @if payments.is_empty() { dt { "Pays" } dd { "Nobody: every output is change" } }
                     dt { "Change" } dd { (btc(*change)) }
                     dt { "Fee" }
@@ -161,6 +164,12 @@ fn review(page: &Page, checked: &Checked) -> Markup {
         (checked.describe(page))
         (decision(page, &checked.decision))
         @if checked.decision.decision != "refuse" {
+            @if !checked.has_amounts() {
+                (banner(Tone::Warn, html! {
+                    "This PSBT is a proof (BIP322). This page cannot show its text or its coins, so sign it only if you \
+                     trust its source."
+                }))
+            }
             p.muted { "A signature cannot be withdrawn. Whoever completes the PSBT can broadcast it." }
             (page.post("/psbt/sign", "actions", html! {
                 (hidden("review", page.query.get("outcome"))) button.primary { "Sign the PSBT" }
