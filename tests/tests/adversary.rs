@@ -5,6 +5,7 @@
 //! | `coordinator` | a coordinator that asks for what it must not get |
 //! | `signer` | a member that is asked to sign, with two honest ones |
 //! | `policies` | either of them, where members have limits and ask their operators |
+//! | `proofs` | a coordinator that passes a payment off as a proof of funds |
 //! | `five` | one or two of five, as coordinator and as signers, where three sign |
 //! | `ceremonies` | a member where a wallet is made, and where its shares are dealt again |
 //! | `crowd` | strangers, who are no members at all |
@@ -27,6 +28,8 @@ mod crowd;
 mod five;
 #[path = "adversary/policies.rs"]
 mod policies;
+#[path = "adversary/proofs.rs"]
+mod proofs;
 #[path = "adversary/shares.rs"]
 mod shares;
 #[path = "adversary/signer.rs"]

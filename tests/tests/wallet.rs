@@ -25,6 +25,8 @@ mod notify;
 mod path_names;
 #[path = "wallet/payments.rs"]
 mod payments;
+#[path = "wallet/proofs.rs"]
+mod proofs;
 #[path = "wallet/regtest.rs"]
 mod regtest;
 #[path = "wallet/retries.rs"]

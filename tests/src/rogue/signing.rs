@@ -292,7 +292,7 @@ pub(super) fn params_of(session: SessionId, request: &SignRequest) -> SignParams
 
 /// What a request wants signed, computed as honest signers compute it; `bech32` and `bech32m` inputs only.
 fn items_of(request: &SignRequest) -> Vec<SignItem> {
-    let Subject::Transaction { psbt, inputs, .. } = &request.subject else { return Vec::new() };
+    let Subject::Transaction { psbt, inputs, first, count, .. } = &request.subject else { return Vec::new() };
     let Ok(psbt) = Psbt::deserialize(&psbt.0) else { return Vec::new() };
     let coins: Option<Vec<TxOut>> = psbt.inputs.iter().map(|input| input.witness_utxo.clone()).collect();
     let Some(coins) = coins else { return Vec::new() };
@@ -307,7 +307,11 @@ fn items_of(request: &SignRequest) -> Vec<SignItem> {
             );
         }
         let kind = EcdsaSighashType::from_standard(u32::from(item.sighash)).ok()?;
+        if item.key.chain.address_type == AddressType::Legacy {
+            return Some(cache.legacy_signature_hash(index, &coin.script_pubkey, kind.to_u32()).ok()?.to_byte_array());
+        }
         Some(cache.p2wpkh_signature_hash(index, &coin.script_pubkey, coin.value, kind).ok()?.to_byte_array())
     };
-    inputs.iter().filter_map(|item| Some(SignItem { key: item.key, message: message(&mut cache, item)? })).collect()
+    let chunk = inputs.iter().skip(*first as usize).take(*count as usize);
+    chunk.filter_map(|item| Some(SignItem { key: item.key, message: message(&mut cache, item)? })).collect()
 }
