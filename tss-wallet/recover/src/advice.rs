@@ -49,8 +49,12 @@ pub fn after_export(epoch: &Epoch, keys: &Keys, scan: &Scan, file: &Path) -> Str
     let mut scripts = imported::public_descriptors(epoch).unwrap_or_default();
     // Only a descriptor of one key has no list of arguments.
     scripts.retain(|import| import.descriptor.contains(','));
-    if !scripts.is_empty() && !keys.imported.is_empty() {
+    let has_imported_scripts = !scripts.is_empty() && !keys.imported.is_empty();
+    if has_imported_scripts {
         lines.extend(listed("These descriptors may need other signers or have a timelock:", &scripts));
+    }
+    lines.extend(report::registered(epoch));
+    if has_imported_scripts || !epoch.registered.is_empty() {
         lines.extend(CONDITIONS.map(str::to_owned));
     }
     let requests = descriptors::public(epoch).unwrap_or_default();

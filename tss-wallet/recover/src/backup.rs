@@ -14,6 +14,7 @@ use ed25519_dalek::{Signature, VerifyingKey};
 use serde::Deserialize;
 
 use crate::epoch::fallback::{Fallback, Terms};
+use crate::epoch::registered::{self, Registered};
 use crate::epoch::{Epoch, Evidence, ImportedKeys, MAX_MEMBERS, Root, Share, ShareKind, public_key, tagged_hash};
 use crate::ledger::Ledger;
 use crate::passphrase::{PassphraseError, Passphrases};
@@ -25,6 +26,7 @@ const TAG: &[u8] = b"KLBACK01";
 const FALLBACK_TAG: &[u8] = b"KLBACK02";
 const FALLBACK_FORMAT: &[u8] = b"keyless-wallet-6";
 const FALLBACK_KEY: &[u8] = b"active/fallback";
+const REGISTERED_KEY: &[u8] = b"registered-descriptors";
 /// The tag and the checksum.
 const HEADER_BYTES: usize = 40;
 /// The column families that are read.
@@ -184,6 +186,7 @@ impl PublicRow {
             threshold: self.threshold,
             roots: self.roots,
             fallback,
+            registered: Registered::new(),
             public_shares: self.public_shares.clone(),
             name: None,
             imported_count: imported.public_shares.len(),
@@ -260,6 +263,7 @@ impl<'a> Part<'a> {
             birth_time: invitation.map_or(0, |invitation| invitation.birth_time),
             leased: self.leased().ok_or(Unreadable("address leases"))?,
             ledger: Ledger::read(self.rows(META)),
+            registered: self.row(CLAIMS, REGISTERED_KEY).map(registered::read).unwrap_or_default(),
             ..public.epoch(imported, self.fallback(&public.wallet).ok_or(Unreadable("fallback terms"))?)
         };
         let sealed = sealed.and_then(Sealed::parse).ok_or(Unreadable("sealed share"))?;

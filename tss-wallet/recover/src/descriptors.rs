@@ -6,7 +6,7 @@ use bitcoin::{Network, NetworkKind};
 use miniscript::descriptor::checksum::desc_checksum;
 use serde_json::{Value, json};
 
-use crate::epoch::{Epoch, Root};
+use crate::epoch::{CURVE, Epoch, Root, registered};
 use crate::imported;
 use crate::ledger::Extent;
 use crate::options::Scan;
@@ -77,6 +77,10 @@ fn xpub(root: &Root, network: Network) -> Xpub {
     }
 }
 
+fn account_path(purpose: u32, network: Network) -> [ChildNumber; 3] {
+    [purpose, u32::from(network != Network::Bitcoin), 0].map(|index| ChildNumber::Normal { index })
+}
+
 /// The eight descriptors, or the two of a wallet with a fallback. They have the accounts' private keys if those of the roots are given.
 pub fn generated(epoch: &Epoch, secrets: Option<&[SecretKey; 2]>) -> Result<Vec<Request>, Failure> {
     let (context, coin) = (Secp256k1::new(), u32::from(epoch.network != Network::Bitcoin));
@@ -87,7 +91,7 @@ pub fn generated(epoch: &Epoch, secrets: Option<&[SecretKey; 2]>) -> Result<Vec<
             continue;
         }
         let root = xpub(&epoch.roots[scheme], epoch.network);
-        let path = [purpose, coin, 0].map(|index| ChildNumber::Normal { index });
+        let path = account_path(purpose, epoch.network);
         let account: Result<String, bip32::Error> = match secrets {
             Some(secrets) => {
                 imported::xpriv(&root, secrets[scheme]).derive_priv(&context, &path).map(|key: Xpriv| key.to_string())
@@ -104,6 +108,37 @@ pub fn generated(epoch: &Epoch, secrets: Option<&[SecretKey; 2]>) -> Result<Vec<
         }));
     }
     Ok(requests)
+}
+
+/// Both branches of each registered descriptor. Where a key is one of `accounts`, they have its private key.
+fn of_registered(epoch: &Epoch, accounts: &[Xpriv]) -> Vec<Request> {
+    let accounts: Vec<(Xpub, &Xpriv)> = accounts.iter().map(|key| (Xpub::from_priv(&*CURVE, key), key)).collect();
+    let with_secret = |piece: &str| {
+        let text = piece.trim_end_matches('/');
+        let key: Xpub = text.parse().ok()?;
+        let (_, secret) =
+            accounts.iter().find(|(own, _)| (own.public_key, own.chain_code) == (key.public_key, key.chain_code))?;
+        Some(piece.replace(text, &imported::xpriv(&key, secret.private_key).to_string()))
+    };
+    let request = |descriptor: &str, branch: usize| Request {
+        descriptor: registered::branch(descriptor, branch)
+            .split_inclusive(|character: char| !character.is_ascii_alphanumeric())
+            .map(|piece| with_secret(piece).unwrap_or_else(|| piece.to_owned()))
+            .collect(),
+        timestamp: epoch.birth_time,
+        range: Some((0, registered::RANGE)),
+        is_internal: branch == 1,
+        is_active: false,
+    };
+    epoch.registered.iter().flat_map(|descriptor| [0, 1].map(|branch| request(descriptor, branch))).collect()
+}
+
+fn account_keys(epoch: &Epoch, secrets: &[SecretKey; 2]) -> Result<Vec<Xpriv>, Failure> {
+    let account = |(purpose, scheme, ..): (u32, usize, &str, &str)| {
+        let root = imported::xpriv(&xpub(&epoch.roots[scheme], epoch.network), secrets[scheme]);
+        root.derive_priv(&*CURVE, &account_path(purpose, epoch.network)).map_err(failed)
+    };
+    ACCOUNTS.into_iter().map(account).collect()
 }
 
 fn of_import(import: imported::Import) -> Request {
@@ -126,7 +161,9 @@ fn to_json(requests: &[Request], epoch: &Epoch, scan: &Scan) -> Result<Value, Fa
 }
 
 pub fn public_requests(epoch: &Epoch, scan: &Scan) -> Result<Value, Failure> {
-    to_json(&public(epoch)?, epoch, scan)
+    let mut requests = public(epoch)?;
+    requests.extend(of_registered(epoch, &[]));
+    to_json(&requests, epoch, scan)
 }
 
 pub fn private_requests(epoch: &Epoch, keys: &Keys, scan: &Scan) -> Result<Value, Failure> {
@@ -135,5 +172,36 @@ pub fn private_requests(epoch: &Epoch, keys: &Keys, scan: &Scan) -> Result<Value
         let imports = imported::private_descriptors(epoch, &keys.imported).map_err(failed)?;
         requests.extend(imports.into_iter().map(of_import));
     }
+    requests.extend(of_registered(epoch, &account_keys(epoch, &keys.roots)?));
     to_json(&requests, epoch, scan)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use miniscript::Descriptor;
+
+    use super::*;
+    use crate::epoch::example;
+
+    #[test]
+    fn an_export_has_the_wallets_private_key_in_both_branches_of_a_multisig() {
+        let epoch = Epoch { registered: [registered::example()].into(), ..example().0 };
+        let roots = [1, 3].map(|byte| SecretKey::from_slice(&[byte; 32]).unwrap());
+        let (keys, scan) =
+            (Keys { roots, imported: Default::default() }, Scan { extra_addresses: Some(0), timestamp: None });
+        let (private, public) =
+            (private_requests(&epoch, &keys, &scan).unwrap(), public_requests(&epoch, &scan).unwrap());
+        let parse = |text: &str| Descriptor::parse_descriptor(&*CURVE, text).unwrap();
+        let branches = parse(&registered::example()).0.into_single_descriptors().unwrap();
+        assert_eq!(branches.len(), 2);
+        for (branch, expected) in branches.into_iter().enumerate() {
+            for (requests, secrets) in [(&private, 1), (&public, 0)] {
+                let request = &requests[8 + branch];
+                let (descriptor, found) = parse(request["desc"].as_str().unwrap());
+                assert_eq!((&descriptor, found.len()), (&expected, secrets));
+                assert_eq!((&request["internal"], &request["range"]), (&json!(branch == 1), &json!([0, 1000])));
+            }
+        }
+    }
 }

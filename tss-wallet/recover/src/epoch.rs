@@ -1,6 +1,7 @@
 //! The public data of one epoch of a wallet, and one member's share of it.
 
 pub mod fallback;
+pub mod registered;
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -12,6 +13,7 @@ use bitcoin::secp256k1::{All, PublicKey, Secp256k1, SecretKey};
 use serde::Deserialize;
 
 use self::fallback::Fallback;
+use self::registered::Registered;
 use crate::ledger::Ledger;
 
 /// The names of the two roots, in the order of every pair in this program.
@@ -77,6 +79,7 @@ pub struct Epoch {
     pub threshold: u8,
     pub roots: [Root; 2],
     pub fallback: Fallback,
+    pub registered: Registered,
     /// For each root, every member's share times G.
     pub public_shares: [Vec<PublicKey>; 2],
     /// A sheet has neither the name nor the imported keys, only their number.
@@ -141,6 +144,7 @@ impl Epoch {
         }
         self.birth_time = [self.birth_time, other.birth_time].into_iter().filter(|time| *time > 0).min().unwrap_or(0);
         self.fallback.merge(&other.fallback);
+        self.registered.extend(other.registered.iter().cloned());
         self.widen_leases(&other.leased);
         self.ledger.merge(&other.ledger);
     }
@@ -208,6 +212,7 @@ pub fn example() -> (Epoch, [SecretKey; 2]) {
         roots: [0, 1].map(|scheme| Root { key: public_key(&secret(scheme, 0)), chain_code: [6 + scheme; 32] }),
         public_shares: [0, 1].map(|scheme| (1..=3).map(|x| public_key(&secret(scheme, x))).collect()),
         fallback: Fallback::None,
+        registered: Registered::new(),
         name: None,
         imported: ImportedKeys::default(),
         imported_count: 1,

@@ -14,12 +14,12 @@ use crate::group::{self, Group};
 use crate::options::Options;
 use crate::output::Failure;
 use crate::passphrase::Passphrases;
-use crate::sheet::Sheet;
+use crate::sheet::{Sheet, registered};
 use crate::words::{Paper, Words};
 use crate::{transcript, typing};
 
 /// Anything larger is no text that a person has typed.
-const MAX_TEXT_BYTES: usize = 100_000;
+pub const MAX_TEXT_BYTES: usize = 100_000;
 const PIPED: &str = "typed papers";
 
 type Bytes = Zeroizing<Vec<u8>>;
@@ -68,7 +68,12 @@ impl Files {
             if sheet.is_none() || words.are_enough_for_a_paper() {
                 self.papers.push((source.clone(), words));
             }
-            self.sheets.extend(sheet.map(|sheet| (source, sheet)));
+            if let Some(mut sheet) = sheet {
+                let (descriptors, damage) = registered::parse(&transcript::decode_with_capitals(&bytes));
+                sheet.registered = descriptors;
+                self.problems.extend(damage.into_iter().map(|damage| Failure::new(&source, damage)));
+                self.sheets.push((source, sheet));
+            }
         }
     }
 }

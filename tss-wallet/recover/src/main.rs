@@ -93,7 +93,14 @@ fn make_paper(options: &Options, file: &Path) -> Result<(), Failure> {
     };
     group.epoch.fallback.terms().map_err(|error| Failure::new(group.sources(), error))?;
     reconstruct::confirm_roots(&group.epoch, &group.shares).map_err(|error| Failure::new(group.sources(), error))?;
-    output::write_new(file, &sheet::print(&group.epoch))?;
+    let sheet = sheet::print(&group.epoch);
+    if sheet.len() > inputs::MAX_TEXT_BYTES {
+        return Err(Failure::new(
+            group.sources(),
+            "its registered descriptors are too long for a sheet. Keep backup files",
+        ));
+    }
+    output::write_new(file, &sheet)?;
     eprintln!("{}", report::paper_advice(&group.epoch, file));
     output::print(&words::print(&group.epoch, &statement, share.index, &[ecdsa, schnorr]))
 }

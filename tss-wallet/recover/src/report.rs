@@ -89,6 +89,17 @@ pub fn imported_note(epoch: &Epoch) -> Option<String> {
     })
 }
 
+/// The registered descriptors under a heading, if there are any.
+pub fn registered(epoch: &Epoch) -> Vec<String> {
+    const HEADING: &str =
+        "Registered descriptors, with this wallet as one key. The balance above leaves out their coins:";
+    if epoch.registered.is_empty() {
+        return Vec::new();
+    }
+    let descriptors = epoch.registered.iter().map(|descriptor| format!("  {descriptor}"));
+    [String::new(), HEADING.to_owned()].into_iter().chain(descriptors).collect()
+}
+
 /// The result of a verification.
 pub fn describe(inputs: &Inputs, scan: &Scan) -> Result<String, Failure> {
     let mut lines: Vec<String> = inputs.groups.iter().flat_map(|group| describe_group(group, inputs)).collect();
@@ -109,6 +120,7 @@ pub fn describe(inputs: &Inputs, scan: &Scan) -> Result<String, Failure> {
         if requests.len() > MAX_LISTED_DESCRIPTORS {
             lines.push(format!("  and {} more, which --descriptors prints", requests.len() - MAX_LISTED_DESCRIPTORS));
         }
+        lines.extend(registered(&group.epoch));
     }
     Ok(join(&lines))
 }

@@ -6,6 +6,7 @@
 #[cfg(any(fuzzing, clippy))]
 #[allow(dead_code, reason = "tests/parsers calls it")]
 pub mod fuzz;
+pub mod registered;
 mod repair;
 #[cfg(test)]
 mod tests;
@@ -21,6 +22,7 @@ use keyless_text::escape_controls;
 pub use self::text::Sheet;
 use crate::epoch::{Epoch, MAX_MEMBERS, SCHEMES};
 
+const TITLE: &str = "# Keyless public sheet of the wallet";
 const FORMAT: usize = 1;
 /// The format of a wallet with a fallback. Its ID and its terms follow each other in the fields [`Field::Fallback`].
 const FALLBACK_FORMAT: usize = 2;
@@ -198,10 +200,11 @@ fn checksum(fields: &Fields) -> String {
 
 pub fn print(epoch: &Epoch) -> String {
     let name = escape_controls(epoch.name.as_deref().unwrap_or_default());
+    let (count, descriptors) = registered::print(&epoch.registered);
     let mut text = format!(
-        "# Keyless public sheet of the wallet \"{name}\", fingerprint {}\n\
+        "{TITLE} \"{name}\", fingerprint {}\n\
          # Keep it with the words: they recover nothing without it. It cannot spend,\n\
-         # but it reveals every address. Lines that start with # need not be typed.\n\n",
+         # but it reveals every address. Lines that start with # need not be typed.\n\n{count}",
         epoch.fingerprint()
     );
     let fields = fields_of(epoch);
@@ -215,5 +218,5 @@ pub fn print(epoch: &Epoch) -> String {
             }
         };
     }
-    text
+    text + &descriptors
 }

@@ -5,8 +5,13 @@ use keyless_text::encoding;
 /// Stands for a character or a word that cannot be read.
 pub const ILLEGIBLE: char = '?';
 
-/// The text in lowercase, with line feeds, and without what editors and scanners put in place of ASCII.
+/// [`decode_with_capitals`] in lowercase.
 pub fn decode(bytes: &[u8]) -> String {
+    decode_with_capitals(bytes).to_lowercase()
+}
+
+/// The text with line feeds, and without what editors and scanners put in place of ASCII.
+pub fn decode_with_capitals(bytes: &[u8]) -> String {
     let mut text = String::new();
     for character in encoding::decode(bytes).unwrap_or_else(|_| String::from_utf8_lossy(bytes)).chars() {
         match character {
@@ -16,7 +21,7 @@ pub fn decode(bytes: &[u8]) -> String {
             _ => text.push(character),
         }
     }
-    text.to_lowercase().replace("\r\n", "\n").replace(['\r', '\u{c}', '\u{85}', '\u{2028}', '\u{2029}'], "\n")
+    text.replace("\r\n", "\n").replace(['\r', '\u{c}', '\u{85}', '\u{2028}', '\u{2029}'], "\n")
 }
 
 /// The runs of letters and digits.

@@ -6,11 +6,12 @@
 use bitcoin::secp256k1::PublicKey;
 
 use super::{
-    BackupError, CLAIMS, FALLBACK_FORMAT, FALLBACK_KEY, FALLBACK_TAG, HEADER_BYTES, META, Part, PublicRow, read_share,
+    BackupError, CLAIMS, FALLBACK_FORMAT, FALLBACK_KEY, FALLBACK_TAG, HEADER_BYTES, META, Part, PublicRow,
+    REGISTERED_KEY, read_share,
 };
 use crate::descriptors::MAX_RANGE;
 use crate::epoch::fallback::{Fallback, Terms};
-use crate::epoch::{Epoch, ImportedKeys, Share, ShareKind, tagged_hash};
+use crate::epoch::{Epoch, ImportedKeys, Share, ShareKind, registered, tagged_hash};
 use crate::ledger::Ledger;
 use crate::passphrase::Passphrases;
 use crate::seal::{self, Key, Sealed};
@@ -81,8 +82,12 @@ pub fn epochs(file: &[u8]) -> Vec<Epoch> {
     find(file, b"\x0dactive/public", 1).into_iter().filter_map(|at| epoch_at(file, at)).collect()
 }
 
-/// Widens an epoch's search for coins by the file's leases and imports. Nothing vouches for them, so they never narrow it.
+/// Widens an epoch's search for coins by the file's leases, imports and registered descriptors. Nothing vouches for them, so they
+/// never narrow it.
 pub fn widen(file: &[u8], epoch: &mut Epoch) {
+    for at in find(file, REGISTERED_KEY, 1) {
+        epoch.registered.extend(postcard::from_bytes(&file[at..]).map(registered::read).unwrap_or_default());
+    }
     let marks = find(file, b"\x07mark/", 0)
         .into_iter()
         .filter_map(|at| Some((file.get(at - 5..at + 2)?, file.get(at + 3..at + 7)?)));

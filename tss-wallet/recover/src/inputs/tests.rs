@@ -167,6 +167,19 @@ fn torn_pages_and_useless_files_stop_nothing() {
 }
 
 #[test]
+fn sheets_give_the_union_of_their_registered_descriptors() {
+    let both = [crate::epoch::registered::example(), "raw(deadbeef)#89f8spxm".to_owned()];
+    let mut files = Files::default();
+    for descriptor in &both {
+        let sheet = sheet::print(&Epoch { registered: [descriptor.clone()].into(), ..example().0 });
+        files.add("sheet".to_owned(), sheet.into_bytes().into());
+    }
+    let inputs = Inputs::of(files, Some(&Passphrases::new(&[]).unwrap()));
+    assert!(inputs.are_faultless());
+    assert_eq!(group::single(&inputs.groups).unwrap().epoch, Epoch { registered: both.into(), ..example().0 });
+}
+
+#[test]
 fn a_wrong_root_that_passes_its_own_checks_is_refused() {
     let wallet = Wallet::new(&mut Random::new(0), 3, 3);
     let mut forged = wallet.epoch.clone();

@@ -2,11 +2,14 @@
 
 use super::text::Sheet;
 use crate::epoch::public_key;
+use crate::epoch::registered::has_valid_checksum;
 use crate::transcript;
 use crate::words::{self, Paper, Words};
 
 /// Reads one text as a sheet and as words. However they are repaired, a share must fit its public share.
 pub fn papers(input: &[u8]) {
+    let (registered, _) = super::registered::parse(&transcript::decode_with_capitals(input));
+    assert!(registered.iter().all(|descriptor| has_valid_checksum(descriptor)));
     let text = transcript::decode(input);
     let _ = words::parse_line(&text);
     let words = Words::parse(&text);

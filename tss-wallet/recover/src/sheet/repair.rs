@@ -13,6 +13,7 @@ use super::{
     format_of,
 };
 use crate::epoch::fallback::{Fallback, Terms};
+use crate::epoch::registered::Registered;
 use crate::epoch::{Epoch, Evidence, ImportedKeys, MAX_MEMBERS, Root};
 use crate::lagrange;
 use crate::ledger::Ledger;
@@ -132,6 +133,7 @@ fn epoch_of(fields: &Fields, evidence: Evidence) -> Result<Epoch, SheetError> {
         threshold: parsed(fields, Field::Threshold)?,
         public_shares: [0, 1]
             .map(|scheme| points(fields, scheme).into_iter().skip(1).map(|(_, point)| point).collect()),
+        registered: Registered::new(),
         name: None,
         imported: ImportedKeys::default(),
         imported_count: parsed(fields, Field::ImportedKeys).unwrap_or(0),
@@ -226,7 +228,8 @@ impl Sheet {
                 )
             }
         };
-        let (epoch, is_repaired) = (epoch_of(&fields, evidence)?, evidence == Evidence::Checksum);
+        let epoch = Epoch { registered: self.registered.clone(), ..epoch_of(&fields, evidence)? };
+        let is_repaired = evidence == Evidence::Checksum;
         let is_damaged = |field: &Field| match (field, self.fields.get(field)) {
             (Field::Share(..) | Field::Fallback(_), own) => own != fields.get(field),
             (_, None) => true,

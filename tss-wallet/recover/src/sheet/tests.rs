@@ -111,3 +111,32 @@ fn damaged_fallback_terms_are_repaired_or_refused() {
     let swapped = FORMAT_2.replace("back 4", "*").replace("back 5", "back 4").replace('*', "back 5");
     assert_eq!(parse(&swapped).complete(&[], &[]), Err(SheetError::Fallback(6)));
 }
+
+/// The end of the example's sheet with two registered descriptors.
+const DESCRIPTORS: &str = include_str!("descriptors.txt");
+
+#[test]
+fn registered_descriptors_are_pinned_and_change_no_field() {
+    let (descriptors, damage) = registered::parse(DESCRIPTORS);
+    assert_eq!((descriptors.len(), damage), (2, vec![]));
+    let name = Some("descriptor 9".to_owned());
+    let text = print(&Epoch { registered: descriptors.clone(), name, ..example().0 });
+    assert!(text.contains("\n\nmultisigs: 2\nformat: 1\n"), "{text}");
+    assert_eq!(text.split_once("checksum: 886fcf8d\n\n").unwrap().1, DESCRIPTORS);
+    assert_eq!(parse(&text).complete(&[], &[]), Ok((example().0, None)));
+    assert_eq!(registered::parse(&text), (descriptors.clone(), vec![]));
+    assert_eq!(registered::parse(&text.replace('\n', " ")), (descriptors, vec![]));
+}
+
+#[test]
+fn a_damaged_descriptor_is_repaired_or_named() {
+    use registered::DescriptorDamage::{Lost, Repaired};
+    let (both, _) = registered::parse(DESCRIPTORS);
+    for typed in ["w?h(", "wh(", "wSh(", "wssh("] {
+        assert_eq!(registered::parse(&DESCRIPTORS.replace("wsh(", typed)), (both.clone(), vec![Repaired(2)]));
+    }
+    let (rest, damage) = registered::parse(&DESCRIPTORS.replace("deadbeef", "d??dbeef"));
+    assert_eq!((rest.first(), damage), (both.last(), vec![Lost(1)]));
+    let torn = format!("multisigs: 2\n{}", DESCRIPTORS.split_once("descriptor 2").unwrap().0);
+    assert_eq!(registered::parse(&torn).1, [Lost(2)]);
+}

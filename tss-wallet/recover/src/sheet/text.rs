@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use bitcoin::hex::FromHex as _;
 
 use super::{BYTES_PER_LINE, CHECK_BYTES, CHECKSUM_BYTES, Field, Fields, MAX_FALLBACK_PIECES, checked};
+use crate::epoch::registered::Registered;
 use crate::transcript::pieces;
 
 const LEASED_NUMBERS: usize = 8;
@@ -17,6 +18,8 @@ pub struct Sheet {
     /// Possible values of the damaged hexadecimal fields. Only the checksum can confirm one.
     pub(super) guesses: BTreeMap<Field, Vec<String>>,
     pub(super) has_two_statements: bool,
+    /// Not among the fields, whose text has lost its capitals.
+    pub registered: Registered,
 }
 
 /// With digits for the letters that look like them.
