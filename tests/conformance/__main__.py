@@ -11,7 +11,10 @@ import shutil
 import sys
 import tempfile
 import time
+import traceback
+from concurrent.futures import ProcessPoolExecutor
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 from random import Random
 
@@ -71,26 +74,39 @@ def play(scene, title, declared, count, report):
             return
 
 
+def run_scene(options, bitcoind, keylessd, variants, directory, index, count):
+    """Returns the report of `count` calls. A scene that ends early is set up again, with other coins."""
+    # The lengths of the two lists have no common factor, so every pair occurs.
+    shape, setting = (it[(options.seed * 25 + index) % len(it)] for it in (SHAPES, SETTINGS))
+    templates, nodes = directory / f"templates{os.getpid()}", directory / f"scene{index}"
+    templates.mkdir(exist_ok=True)
+    report, random, began = Report(), Random(f"{options.seed}/{index}"), time.monotonic()
+    while report.calls < count:
+        with ExitStack() as cleanup:
+            try:
+                network = Network(bitcoind, keylessd, variants, COMMON_OPTIONS + setting.options, nodes, cleanup)
+                declared = read_declarations(network, report)
+                scene = Scene(network, shape, setting, random, templates)
+            except Exception:  # noqa: BLE001 (the other scenes still count, whatever has failed)
+                report.failures.append(f"scene {index} could not be set up:\n{traceback.format_exc()}")
+                print(report.failures[-1], file=sys.stderr, flush=True)
+                return report
+            play(scene, f"scene {index}: {scene}", declared, count - report.calls, report)
+        shutil.rmtree(nodes)
+    progress = f"{count} calls, {report.verdicts['disagree']} disagree, {time.monotonic() - began:.0f} s"
+    print(f"scene {index}: {scene}: {progress}", file=sys.stderr, flush=True)
+    return report
+
+
 def compare(options, bitcoind, keylessd, directory):
     differences.check_manual()
-    variants = {"capped": [], "uncapped": [f"{CAP_OPTION}=1000000"]} if has_cap(keylessd) else {"keylessd": []}
-    report, declared = Report(), None
-    for index in itertools.count(options.first_scene):
-        if report.calls >= options.calls:
-            break
-        began, before = time.monotonic(), report.calls
-        # The lengths of the two lists have no common factor, so every pair occurs.
-        shape, setting = (it[(options.seed * 25 + index) % len(it)] for it in (SHAPES, SETTINGS))
-        with ExitStack() as cleanup:
-            network = Network(
-                bitcoind, keylessd, variants, COMMON_OPTIONS + setting.options, directory / f"scene{index}", cleanup
-            )
-            declared = declared or read_declarations(network, report)
-            scene = Scene(network, shape, setting, Random(f"{options.seed}/{index}"), directory)
-            title = f"scene {index}: {scene}"
-            play(scene, title, declared, min(options.scene_calls, options.calls - report.calls), report)
-        shutil.rmtree(directory / f"scene{index}")
-        print(f"{title}: {report.calls - before} calls, {time.monotonic() - began:.0f} s", file=sys.stderr, flush=True)
+    with_cap = {"capped": [], "uncapped": [f"{CAP_OPTION}=1000000"]}
+    variants = with_cap if has_cap(keylessd, directory) else {"keylessd": []}
+    counts = [min(CALLS_PER_SCENE, options.calls - done) for done in range(0, options.calls, CALLS_PER_SCENE)]
+    run, report = partial(run_scene, options, bitcoind, keylessd, variants, directory), Report()
+    with ProcessPoolExecutor(options.jobs) as pool:
+        for part in pool.map(run, itertools.count(options.first_scene), counts):
+            report.merge(part)
     print(*report.lines(methods.METHODS), sep="\n")
     return report.passed
 
@@ -106,11 +122,9 @@ def main():
     parser.add_argument("programs", type=Path, help="the folder that holds keylessd and keyless-recover")
     parser.add_argument("--seed", type=int, default=0, help="default: 0")
     parser.add_argument("--calls", type=int, default=5000, help="default: 5000")
+    parser.add_argument("--jobs", type=int, default=3, help="scenes at a time (default: 3)")
     parser.add_argument(
-        "--scene-calls", type=int, default=CALLS_PER_SCENE, metavar="N", help="calls on each wallet (default: 200)"
-    )
-    parser.add_argument(
-        "--first-scene", type=int, default=0, metavar="N", help="begin at this scene, to repeat a disagreement"
+        "--first-scene", type=int, default=0, metavar="N", help="begin at this scene; each has 200 calls"
     )
     parser.add_argument("--coins", type=int, metavar="N", help="instead, time payments from a wallet of so many coins")
     options = parser.parse_args()
@@ -122,9 +136,10 @@ def main():
             options, Path(bitcoind), options.programs.resolve() / "keylessd", directory
         )
     except Failure as error:
-        print(f"FAILED: {error}", f"The nodes are in {directory}", sep="\n")
+        print(f"FAILED: {error}")
         return 1
-    shutil.rmtree(directory)
+    finally:
+        shutil.rmtree(directory)
     return 0 if passed else 1
 
 

@@ -5,6 +5,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple
 
+from costs import fee_at
 from pools import BUMPING, FUNDING
 from process import expect
 from rawtx import Psbt, Tx, sats
@@ -138,6 +139,15 @@ def has_null_option(it):
     )
 
 
+def weighs_legacy_input(it):
+    """`detail` holds the costs of the transaction that has broken a rule, or else of Core's."""
+    costs = it.detail
+    if not costs.request.weights or any(costs.kind(point) != "legacy" for point in costs.tx.points):
+        return False
+    fees = [int(fee) for fee in re.findall(r"fee:? (\d+)", f"{it.core} {it.ours}")]
+    return 0 < fees[0] - fees[1] <= fee_at(costs.request.rate, 1) + 1
+
+
 DIFFERENCES = [
     Difference("The descriptions are our own", ".*", "error", is_same_usage),
     Difference("Has the extra argument `quorum`", "createwallet", r"declaration\.quorum", only_ours),
@@ -212,6 +222,12 @@ DIFFERENCES = [
         signs_single_without_output,
     ),
     Difference("An option that is `null` counts as absent", PAYING, "error", has_null_option),
+    Difference(
+        "A given input weight counts one unit less in a transaction without witnesses",
+        SELECTING,
+        "rule, fee|same coins, another fee",
+        weighs_legacy_input,
+    ),
     Difference("Keep version 3", "|".join(BUMPING), r"tx\.version", bumps_version_3),
     Difference(
         "Refuse a payment that any of the wallet's has replaced in the mempool",

@@ -32,6 +32,11 @@ class Totals:
             case = (ours.waste - core.waste, str(core.scene), str(core.request.call), str(core), str(ours))
             self.worst = sorted([*self.worst, case], reverse=True)[:WORST_SHOWN]
 
+    def merge(self, other):
+        for name, value in vars(other).items():
+            setattr(self, name, getattr(self, name) + value)
+        self.worst = sorted(self.worst, reverse=True)[:WORST_SHOWN]
+
     @property
     def holds(self):
         return (
@@ -53,6 +58,10 @@ class Figures:
             rows[f"capped, Core chose at most {DEFAULT_CAP} ECDSA inputs"] = True
         for title, is_bound in rows.items():
             self.rows.setdefault(title, (Totals(), is_bound))[0].add(core, ours)
+
+    def merge(self, other):
+        for title, (totals, is_bound) in other.rows.items():
+            self.rows.setdefault(title, (Totals(), is_bound))[0].merge(totals)
 
     @property
     def hold(self):

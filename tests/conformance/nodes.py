@@ -43,8 +43,9 @@ class Node(Process):
         return Answer(reply["result"])
 
 
-def has_cap(keylessd):
-    return f"-{CAP_OPTION}" in subprocess.check_output([keylessd, "-help-debug", "-help"], text=True)
+def has_cap(keylessd, directory):
+    command = [keylessd, f"-datadir={directory}", "-nosettings", "-help"]
+    return f"-{CAP_OPTION}" in subprocess.check_output(command, text=True)
 
 
 class Network:

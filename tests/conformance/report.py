@@ -30,7 +30,7 @@ class Report:
         self.figures = Figures()
         self.verdicts, self.listed, self.counts = Counter(), Counter(), Counter()
         self.succeeded = set()
-        self.examples = {}
+        self.examples, self.failures = {}, []
 
     @property
     def calls(self):
@@ -57,14 +57,27 @@ class Report:
 
     def note(self, kind, where, call, mismatch):
         self.counts[kind] += 1
-        example = (len(str(call)), where, str(call), mismatch)
+        self.keep(kind, (len(str(call)), where, str(call), mismatch._replace(detail=None)))
+
+    def keep(self, kind, example):
         self.examples[kind] = min(self.examples.get(kind, example), example, key=lambda it: it[0])
+
+    def merge(self, other):
+        self.figures.merge(other.figures)
+        self.verdicts += other.verdicts
+        self.listed += other.listed
+        self.counts += other.counts
+        self.failures += other.failures
+        self.succeeded |= other.succeeded
+        for kind, example in other.examples.items():
+            self.keep(kind, example)
 
     @property
     def passed(self):
-        return not self.examples and self.figures.hold
+        return not self.examples and not self.failures and self.figures.hold
 
     def lines(self, methods):
+        yield from (failure.partition(":")[0] for failure in self.failures)
         for kind, (_, where, call, mismatch) in sorted(self.examples.items()):
             yield f"## {kind.partition(' | ')[0]}: {mismatch.place} ({self.counts[kind]} times; {where})"
             yield from sides(call, mismatch.core, mismatch.ours)

@@ -57,7 +57,9 @@ def broken_rules(title, costs, outcome):
         f"max_tx_weight: not {costs.weight}": bool(outcome.scores) or not costs.is_too_heavy,
     }
     return [
-        Mismatch(f"{title}, {rule.partition(':')[0]}", rule, str(costs)) for rule, holds in rules.items() if not holds
+        Mismatch(f"{title}, {rule.partition(':')[0]}", rule, str(costs), costs)
+        for rule, holds in rules.items()
+        if not holds
     ]
 
 
