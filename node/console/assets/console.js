@@ -93,10 +93,11 @@
         current.insertBefore(child, remaining[0] ?? null);
         continue;
       }
-      for (const skipped of remaining.splice(0, index)) skipped.remove();
+      for (const skipped of remaining.splice(0, index)) current.removeChild(skipped);
       patch(/** @type {Node} */ (remaining.shift()), child);
     }
-    for (const old of remaining) old.remove();
+    // A field named "remove" would hide that method of its form.
+    for (const old of remaining) current.removeChild(old);
   }
 
   /** @param {boolean} offline */

@@ -155,7 +155,7 @@ fn controls(page: &Page, request: &Request, view: &View<'_>) -> Markup {
         }
         (page.post_to(&url("/approvals/reject", wallet, &[]), "inline", html! {
             (id)
-            input name="reason" placeholder="Reason (optional)" aria-label="Reason for rejecting";
+            input name="reason" placeholder="Reason" aria-label="Reason for rejecting";
             button { (view.purpose.reject_label()) }
         }))
     }

@@ -68,5 +68,5 @@ async fn a_wallet_with_a_fallback_key_is_offered_the_rule_for_renewals() {
             json!([upkeep, {"name": "all", "action": "ask"}])
         );
     }
-    assert!(fixture.content("admin", "/policy").await.contains("pay no recipient stay within"));
+    assert!(fixture.content("admin", "/policy").await.contains("their fees stay within"));
 }

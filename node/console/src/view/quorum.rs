@@ -185,6 +185,8 @@ fn session_row(page: &Page, session: &Session, records: &[PaymentRequest]) -> Ma
     let id = &session.id;
     let record = records.iter().rfind(|record| session.txid.as_ref() == Some(&record.txid));
     let kind = match session.kind.as_str() {
+        // Without a record, it may as well be a cancellation.
+        "payment" => "Transaction",
         "keygeneration" => "Creating a wallet",
         "redeal" => "Changing shares",
         "change" => "Change awaiting approval",

@@ -15,7 +15,7 @@ pub const POLICY: Place = ("/policy", "Change the policy");
 pub fn place(command: &[String]) -> Option<Place> {
     Some(match command.iter().find(|word| !word.starts_with('-'))?.as_str() {
         "backupwallet" | "encryptwallet" | "verifysharebackup" => ("/share", "Open Share and backup"),
-        "bumpfee" => ("/wallet", "Speed up the transaction on its page"),
+        "bumpfee" => ("/wallet", "Speed up the transaction"),
         "exportfallback" | "renewcoins" => ("/fallback", "Open Fallback key"),
         "freezewallet" => ("/", "Freeze the wallet"),
         "movecoins" | "retirewallet" => ("/move", "Move to a fresh key"),

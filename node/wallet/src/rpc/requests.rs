@@ -91,8 +91,8 @@ fn frozen_by(share_state: &EpochState) -> Option<String> {
     let record = share_state.freezes().record();
     let authors = record
         .in_force()
-        .map(|(author, freeze)| format!("{} (\"{}\")", peer_name(author), escape_controls(&freeze.reason)));
-    record.is_frozen().then(|| Vec::from_iter(authors).join(" and "))
+        .map(|(author, freeze)| format!("{}, who wrote \"{}\"", peer_name(author), escape_controls(&freeze.reason)));
+    record.is_frozen().then(|| Vec::from_iter(authors).join(", and "))
 }
 
 /// Notes that the current user is shown a request with its rejections.

@@ -346,7 +346,10 @@ mod tests {
     #[test]
     fn both_listings_describe_a_transaction_alike() {
         let (paid, moved) = (json!([{"scriptPubKey": "51"}]), json!([{"scriptPubKey": "51", "successor": "w2"}]));
-        let changed = |script: &str, may_pay_twice: bool| json!({"effect": "different", "payments": [{"scriptPubKey": script}], "may_pay_twice": may_pay_twice});
+        let changed = |script: &str, may_pay_twice: bool| {
+            let payments = json!([{"scriptPubKey": script}]);
+            json!({"effect": "different", "payments": payments, "may_pay_twice": may_pay_twice})
+        };
         for (payments, replaces, withdrawal) in [
             (&paid, json!(null), "Cancel payment"),
             (&json!([]), json!(null), "Withdraw the transfer"),

@@ -55,7 +55,9 @@ pub fn usage(limits: &[LimitUse]) -> Markup {
                 @for limit in limits { (bar(limit)) }
                 p.muted {
                     "A limit counts all that this node has signed in its time, under any rule and with fees."
-                    @if limits.iter().any(|limit| limit.fee_budget) { " A fee budget counts only the fees of transactions that pay no recipient." }
+                    @if limits.iter().any(|limit| limit.fee_budget) {
+                        " A fee budget counts only the fees of transactions that pay no recipient."
+                    }
                 }
             })) }
         }

@@ -13,7 +13,7 @@ const FIELD: &str = "upkeep";
 pub fn offer(quorum: &QuorumInfo) -> Markup {
     html! {
         @if quorum.fallback.is_some() {
-            label.choice { input type="checkbox" name=(FIELD) checked; span { (upkeep::OFFER) ". " small { (upkeep::SCOPE) } } }
+            label.choice { input type="checkbox" name=(FIELD) checked; span { (upkeep::OFFER) "." br; small { (upkeep::SCOPE) } } }
         }
     }
 }

@@ -41,11 +41,12 @@ pub struct Subject {
 impl Subject {
     /// From the draft that this login confirmed, or else the history's row, or else the request's record.
     pub async fn find(page: &Page, payment: &Session, row: Option<&Entry>) -> Option<Self> {
-        let mut records = page.rpc.recent_requests().await.into_iter();
-        let recorded = records
-            .rfind(|record| payment.txid.as_ref() == Some(&record.txid))
-            .map(|record| Self::of_record(page, &record));
-        let detailed = Self::of_own_draft(page, payment).await.or_else(|| row.map(|row| Self::of_row(page, row)));
+        let (draft, drafted_txid) = Self::of_own_draft(page, payment).await.unzip();
+        // Between two attempts to sign, a session is listed without its transaction.
+        let txid = payment.txid.clone().or(drafted_txid);
+        let record = page.rpc.recent_requests().await.into_iter().rfind(|record| txid.as_ref() == Some(&record.txid));
+        let recorded = record.map(|record| Self::of_record(page, &record));
+        let detailed = draft.or_else(|| row.map(|row| Self::of_row(page, row)));
         match (detailed, recorded) {
             // The record has no names, but only its view follows the wallet's state.
             (Some(detailed), Some(Self { purpose, banners, .. })) => Some(Self { purpose, banners, ..detailed }),
@@ -58,7 +59,8 @@ impl Subject {
         Self { purpose: view.purpose, banners, payees, is_cut: false, note: note.unwrap_or_default().to_owned() }
     }
 
-    async fn of_own_draft(page: &Page, payment: &Session) -> Option<Self> {
+    /// With the draft's txid.
+    async fn of_own_draft(page: &Page, payment: &Session) -> Option<(Self, String)> {
         for outcome in page.session.outcomes() {
             let Some(Reviewed { draft, review, session, .. }) = outcome.shown() else { continue };
             if session.lock().await.as_ref() != Some(&payment.id) {
@@ -70,7 +72,8 @@ impl Subject {
             {
                 payee.name.clone_from(name);
             }
-            return Some(Self::new(page, &View::of_review(review), payees, Some(outcome.fields.get("comment"))));
+            let subject = Self::new(page, &View::of_review(review), payees, Some(outcome.fields.get("comment")));
+            return Some((subject, review.txid.clone()));
         }
         None
     }

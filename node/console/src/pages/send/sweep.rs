@@ -16,13 +16,13 @@ use crate::view::{fee, history};
 
 pub fn fields(page: &Page) -> Markup {
     html! {
-        @if let Some(txids) = page.outcome.shown::<Vec<String>>() { (unconfirmed(page, txids)) }
         label {
             "Most coins in one transaction"
             input name="inputs" type="number" min="1" value=(page.typed("inputs")) placeholder="Up to 100, as the policy allows";
             small { "The oldest go first. Anyone can see that coins spent together have one owner." }
         }
         (fee::fields(page, "6"))
+        @if let Some(txids) = page.outcome.shown::<Vec<String>>() { (unconfirmed(page, txids)) }
     }
 }
 

@@ -71,7 +71,10 @@ fn fallback_fields(page: &Page, old: Option<&Fallback>) -> Markup {
     };
     html! {
         @if old.is_some() {
-            p { "The old wallet's fallback terms are filled in below. Change them if that key may have leaked. Without the tick, the new wallet has no fallback key." }
+            p {
+                "The old wallet's fallback terms are filled in below. Change them if that key may have leaked. If you clear \
+                 the box, the new wallet has no fallback key."
+            }
         }
         label.choice.reveals {
             input type="checkbox" name="fallback" checked[!ticked.is_empty()];
