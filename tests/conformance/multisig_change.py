@@ -24,6 +24,7 @@ from scene import master_key, with_checksum
 # A member knows so many scripts of each branch.
 RANGE = 1000
 WALLET = "quorum"
+OPTIONS = ("keypool=20", "signingtimeout=150")
 COIN_VALUE, FEE = 1_000_000, 10_000
 # BIP341's point without a known secret.
 NO_KEY = "50929b74c1a04954b78b4b6035e97a5e078a5a0f28ec96d547bfee9ace803ac0"
@@ -95,7 +96,8 @@ class Comparison:
 
         keys = [key(self.outside_xpub()) for _ in range(random.randint(1, 4))]
         position = random.randint(0, len(keys))
-        keys.insert(position, key(self.own["tr" if form.startswith("tr") else "wpkh"]))
+        # The quorum signs only on its wallet's own branches.
+        keys.insert(position, Key(self.own["tr" if form.startswith("tr") else "wpkh"], (0, 1)))
         others = (key(self.outside_xpub()), key(self.outside_xpub()))
         return Multisig(form, random.randint(1, len(keys)), tuple(keys), others, random.randint(1, 60_000)), position
 
@@ -118,7 +120,9 @@ class Comparison:
         return self.core.call("utxoupdatepsbt", draft, [*scripts, *(script for _, script in coins)])
 
     def payments(self, psbt):
-        return {payment["address"] for payment in self.member.call("testsigningpolicy", psbt)["payments"]}
+        verdict = self.member.call("testsigningpolicy", psbt)
+        expect("fee" in verdict, f"the transaction was not judged: {verdict}")
+        return {payment["address"] for payment in verdict["payments"]}
 
     def signs(self, psbt):
         try:
@@ -160,8 +164,8 @@ class Comparison:
         random, counts = self.random, self.counts
         index, received = random.randrange(1, RANGE - 1), random.randrange(RANGE)
         self.watch(name, multisig, received)
-        own_wallet = f"wpkh({self.own['wpkh']}/1/{index})"
-        swaps = self.swaps(multisig, own, index) | {"descriptor": neighbour.at(1, index)}
+        own_wallet = self.member.call("getaddressinfo", self.member.call("getrawchangeaddress"))["desc"].split("#")[0]
+        swaps = self.swaps(multisig, own, index) | {"descriptor": neighbour.at(1, index), "wallet": own_wallet}
         changes = [multisig.at(1, at) for at in (0, index, RANGE - 1)]
         late = [multisig.at(1, at) for at in (RANGE, random.randrange(RANGE + 1, 2**31))]
         foreign = {it: swaps[it] for it in ("key", "threshold", "descriptor")}
@@ -217,7 +221,7 @@ def main():
     try:
         with tempfile.TemporaryDirectory(prefix="keyless-multisig-") as directory, ExitStack() as cleanup:
             keylessd, nodes = options.programs.resolve() / "keylessd", Path(directory) / "nodes"
-            network = Network(Path(bitcoind), keylessd, {"keylessd": []}, ("keypool=20",), nodes, cleanup)
+            network = Network(Path(bitcoind), keylessd, {"keylessd": []}, OPTIONS, nodes, cleanup)
             network.fill_purse()
             comparison = Comparison(network, Random(options.seed))
             comparison.run(options.pairs)

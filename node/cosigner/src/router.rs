@@ -54,6 +54,7 @@ impl Router {
         warnings::maintain(cx.publishing());
         displaced::maintain(cx.share_changes()).await;
         policy_change::maintain(cx.publishing());
+        policy_change::derive_descriptors(cx.publishing(), &cx.env);
         obstacles::maintain(cx.publishing(), &cx.host);
         reshare::change::resume_all(cx.share_changes());
         let compares = self.ticks.fetch_add(1, Ordering::Relaxed).is_multiple_of(COMPARE_EVERY);

@@ -22,6 +22,8 @@
 //! | `ledger` | a loaded wallet's ledger, its lock, and its notices for `-walletnotify` and webhooks |
 //! | `prune_lock` | the locks that make pruning wait for the wallets |
 //! | `quorum` | a loaded wallet's share and quorum |
+//! | `lineage` | a wallet's predecessors and successors on this node |
+//! | `open_coins` | the coins whose spend is not confirmed, for warnings |
 //! | `gossip` | transactions for the other members' mempools |
 //! | `chain_sync` | chain events, and the scans that close the ledger's gaps |
 //! | `imports` | imports of descriptors and proven transactions |

@@ -70,6 +70,6 @@ impl Tally {
         }
         let (spends, it) = if self.spenders.len() == 1 { ("spend is", "it") } else { ("spends are", "them") };
         let text = format!(" Coins count until their {spends} confirmed: {}. Speed {it} up", listed(&self.spenders));
-        warning.explain(&text).advise(" with bumpfee").explain(".")
+        warning.explain(&text).advise(" with bumpfee").explain(", or a later payment that spends the change.")
     }
 }

@@ -40,8 +40,9 @@ pub enum RetirementError {
     #[error("Error: the successor \"{0}\" has no signing policy on this member. Set one there with setsigningpolicy")]
     NoPolicy(String),
     #[error(
-        "Error: this member has no verified backup of its current share of the successor \"{0}\". Make one with \
-         backupwallet, and check it with verifysharebackup"
+        "Error: this member has no verified backup of its current share of the successor \"{0}\". A backup from \
+         before a stricter policy or a new passphrase does not count. Make one with backupwallet, and check it with \
+         verifysharebackup"
     )]
     NoBackup(String),
     #[error(transparent)]

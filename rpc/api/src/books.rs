@@ -244,3 +244,10 @@ pub struct Skipped {
     /// How many records.
     pub count: u64,
 }
+
+/// The transactions in which the fallback key has spent coins.
+pub struct FallbackSpends;
+
+impl crate::Query for FallbackSpends {
+    type Reply = std::collections::BTreeSet<bitcoin::Txid>;
+}

@@ -11,7 +11,7 @@ use tss_wallet::wallet::spend::fees::FeeRate as Rate;
 use crate::args::{self, Args};
 use crate::backend::Ctx;
 use crate::declaration::prelude::*;
-use crate::error::RpcError;
+use crate::error::{Reason, RpcError};
 use crate::json::Value;
 
 use self::batch::{Batch, Selection};
@@ -110,7 +110,17 @@ async fn movecoins(ctx: Ctx, args: Args) -> Result<Move> {
         return Err(RpcError::wallet("Error: this wallet has no successor on this member. Run retirewallet first"));
     };
     let options = Options::read(wallet, args.get(0))?;
-    Ok(Move { sweep: spend_oldest(wallet, options, 0, wallets.successor_script(wallet.name())).await?, successor })
+    let sweep = spend_oldest(wallet, options, 0, wallets.successor_script(wallet.name())).await;
+    Ok(Move { sweep: sweep.map_err(with_advice_to_retire)?, successor })
+}
+
+/// A refusal advises to loosen the policy, which a move does not need.
+fn with_advice_to_retire(error: RpcError) -> RpcError {
+    if error.reason() != Some(Reason::Refused) {
+        return error;
+    }
+    let advice = "A member judges a move as a payment until its operator runs retirewallet, so try that first";
+    error.reworded(format!("{}. {advice}", error.message))
 }
 
 async fn renewcoins(ctx: Ctx, args: Args) -> Result<Sweep> {

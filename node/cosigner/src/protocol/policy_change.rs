@@ -4,10 +4,13 @@
 //! signal shortens the delay of a synced node by a few hours at most.
 
 use bitcoin::Network;
+use std::sync::Arc;
+
 use tss_wallet::policy::FullPolicy;
 
 use crate::context::parts::Publishing;
 use crate::env::Chain;
+use crate::env::Environment;
 use crate::error::facts::FactError;
 use crate::error::state::StateError;
 use crate::protocol::rollback;
@@ -40,6 +43,14 @@ pub fn cancel(cx: Publishing<'_>, share_state: &EpochState) -> Result<bool, Stat
         .cancel_policy_change(cx.chain.now(), &|loosening| publish_loosening(cx, share_state, loosening));
     rollback::announce(cx.peers, share_state);
     cancelled
+}
+
+/// The maintenance tick: derives the scripts of registered descriptors, so that no signing session has to wait for that.
+pub(crate) fn derive_descriptors(cx: Publishing<'_>, env: &Environment) {
+    for share_state in cx.shares.all().iter().filter(|share_state| share_state.enforcer().lacks_scripts()) {
+        let (enforcer, engine) = (Arc::clone(share_state.enforcer()), cx.chain.scripts());
+        env.spawn(async move || drop(enforcer.registered(engine.as_ref())));
+    }
 }
 
 /// The maintenance tick: puts scheduled policies in force.

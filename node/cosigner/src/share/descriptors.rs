@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bitcoin::{Script, ScriptBuf};
 use parking_lot::Mutex;
 use tss_wallet::wallet::engine::{DescriptorFacts, EngineError, PublicDescriptor, ScriptEngine};
-use tss_wallet::wallet::keychain::{AddressType, Keychains};
+use tss_wallet::wallet::keychain::{AccountXpub, AddressType, Keychains};
 
 /// The indexes of each branch that count: as many as Core watches after an import.
 const RANGE: u32 = 1_000;
@@ -27,7 +27,9 @@ pub enum DescriptorError {
     Branches,
     #[error("it has a hardened step after a public key, which only that key's owner can derive")]
     Hardened,
-    #[error("it contains no key of this wallet. Use an xpub of listdescriptors")]
+    #[error(
+        "it contains no key of this wallet. Copy one from listdescriptors with its origin, and end it with /<0;1>/*"
+    )]
     NoOwnKey,
 }
 
@@ -53,9 +55,13 @@ fn branches(engine: &dyn ScriptEngine, text: &str) -> Result<[DescriptorFacts; 2
 
 /// Checks that a wallet with these keys can register a descriptor.
 pub fn check(engine: &dyn ScriptEngine, keys: &Keychains, text: &str) -> Result<(), DescriptorError> {
-    let [receiving, _] = branches(engine, text)?;
-    let mut accounts = AddressType::ALL.into_iter().filter_map(|kind| keys.account(kind));
-    let has_own_key = accounts.any(|account| receiving.hd_keys.iter().any(|key| key.xpub == account.xpub.to_string()));
+    let branches = branches(engine, text)?;
+    // The wallet finds its key in a PSBT by this origin and these branches, and could not sign for any other.
+    let is_in_both = |AccountXpub { fingerprint, path, xpub, .. }: &AccountXpub| {
+        let key = |number| format!("[{fingerprint}/{path}]{xpub}/{number}/*");
+        (0..).zip(&branches).all(|(number, branch): (u8, _)| branch.normalized.contains(&key(number)))
+    };
+    let has_own_key = AddressType::ALL.into_iter().filter_map(|kind| keys.account(kind)).any(is_in_both);
     if has_own_key { Ok(()) } else { Err(DescriptorError::NoOwnKey) }
 }
 
@@ -85,23 +91,24 @@ impl Registered {
     }
 }
 
-/// The derived scripts of the descriptors in force. Each takes a fraction of a second at its first use.
+/// The derived scripts of the descriptors in force. `None` stands for one that cannot be derived, whose change counts as a payment.
 #[derive(Default)]
-pub(crate) struct DescriptorCache(Mutex<BTreeMap<String, Arc<Registered>>>);
+pub(crate) struct DescriptorCache(Mutex<BTreeMap<String, Option<Arc<Registered>>>>);
 
 impl DescriptorCache {
-    /// Leaves out a descriptor that cannot be derived, whose change then counts as a payment.
+    /// Whether some descriptor is neither derived nor being derived.
+    pub fn lacks(&self, texts: &[String]) -> bool {
+        self.0.try_lock().is_some_and(|cache| texts.iter().any(|text| !cache.contains_key(text)))
+    }
+
+    /// Derives those that it lacks, which takes a fraction of a second each.
     pub fn of(&self, engine: &dyn ScriptEngine, texts: &[String]) -> Vec<Arc<Registered>> {
+        let derive = |text: &str| {
+            let derived = Registered::derive(engine, text);
+            derived.inspect_err(|error| tracing::warn!(%error, "a registered descriptor is ignored")).ok().map(Arc::new)
+        };
         let mut cache = self.0.lock();
         cache.retain(|text, _| texts.contains(text));
-        let derived = texts.iter().filter_map(|text| {
-            if !cache.contains_key(text) {
-                let derived = Registered::derive(engine, text);
-                let derived = derived.inspect_err(|error| tracing::warn!(%error, "a registered descriptor is ignored"));
-                cache.insert(text.clone(), Arc::new(derived.ok()?));
-            }
-            cache.get(text).cloned()
-        });
-        derived.collect()
+        texts.iter().filter_map(|text| cache.entry(text.clone()).or_insert_with(|| derive(text)).clone()).collect()
     }
 }

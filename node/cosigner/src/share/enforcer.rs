@@ -237,6 +237,11 @@ impl PolicyEnforcer {
         self.descriptors.of(engine, &self.descriptor_texts())
     }
 
+    /// Whether [`Self::registered`] would have to derive scripts first.
+    pub(crate) fn lacks_scripts(&self) -> bool {
+        self.descriptors.lacks(&self.descriptor_texts())
+    }
+
     /// Refuses a request whose change was recognized by a descriptor that the policy has dropped since.
     pub(crate) fn check_registered(&self, descriptor: Option<&String>) -> Result<(), Refusal> {
         let is_registered = descriptor.is_none_or(|text| self.descriptor_texts().contains(text));

@@ -58,7 +58,10 @@ pub enum Refusal {
     SighashType(u32),
     #[error("the request contains nothing to sign")]
     Nothing,
-    #[error("the request's ID was already used for another transaction")]
+    #[error(
+        "it has signed another transaction under this idempotency key, perhaps for a predecessor or successor of this \
+         wallet; find that payment before you use another key"
+    )]
     OtherTransaction,
     #[error("the coin of input {0} is being spent by another co-signer")]
     CoinTaken(u32),

@@ -2,6 +2,7 @@
 
 use bitcoin::hex::FromHex;
 use keyless_api::approvals::{NoteShown, ObstacleOf};
+use keyless_api::books::FallbackSpends;
 use keyless_api::payments::UnconfirmedSpends;
 use keyless_api::quorum::{Relative, Relatives};
 use keyless_api::scans::{AcceptGap, CursorLimit};
@@ -42,4 +43,7 @@ pub(super) async fn answer(wallet: &LoadedWallet, node: &NodeServices, asked: &m
         Ok(due.filter_map(|coin| coin.spender).collect())
     };
     asked.on(unconfirmed_spends).await;
+    asked
+        .on(async |FallbackSpends| Ok(wallet.wallet().fallback_spends().iter().map(|spend| spend.txid).collect()))
+        .await;
 }

@@ -3,10 +3,11 @@
 //! A block may have an earlier time than its parent. So a transaction is dated by the latest time of the wallet's blocks up to its
 //! own. A period is then a run of consecutive blocks, and ends with the balance after one of them.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use bitcoin::{Network, OutPoint, SignedAmount, Txid};
-use keyless_api::books::Statement;
+use keyless_api::books::{FallbackSpends, Statement};
 
 use super::dates;
 use super::moves::Moves;
@@ -15,7 +16,7 @@ use super::versions::Notes;
 use crate::amount;
 use crate::args::Args;
 use crate::backend::Ctx;
-use crate::wallet::backend::{Ledger, Result};
+use crate::wallet::backend::{Ledger, Result, ask};
 use crate::wallet::entries::{minus, plus};
 use crate::wallet::{params, select};
 
@@ -68,14 +69,25 @@ impl Period {
     }
 
     /// The CSV, and the balance in its last row.
-    fn rows(&self, ledger: &dyn Ledger, moves: &Moves, network: Network) -> (String, SignedAmount) {
+    fn rows(
+        &self,
+        ledger: &dyn Ledger,
+        moves: &Moves,
+        by_fallback: &BTreeSet<Txid>,
+        network: Network,
+    ) -> (String, SignedAmount) {
         let (mut csv, mut balance) = (HEADER.to_owned(), self.opening);
         for &(date, txid) in &self.transactions {
             let Some(summary) = Summary::of(ledger, txid) else { continue };
             let (date, notes) = (dates::text(date), Notes::of(ledger, txid, &summary.tx));
             let mut write = |kind: &str, address: &str, label: &str, vout: Option<u32>, change: SignedAmount| {
                 let moved = vout.and_then(|vout| moves.note(OutPoint { txid, vout }, change.is_positive()));
-                let texts = moved.into_iter().chain(notes.comment()).chain(vout.and_then(|vout| notes.of_output(vout)));
+                let taken = by_fallback.contains(&txid).then(|| "Spent by the fallback key".to_owned());
+                let texts = taken
+                    .into_iter()
+                    .chain(moved)
+                    .chain(notes.comment())
+                    .chain(vout.and_then(|vout| notes.of_output(vout)));
                 let note = text_cell(&Vec::from_iter(texts).join(" / "));
                 balance += change;
                 let [change, balance] = [change, balance].map(|amount| amount::signed_to_value(amount).compact());
@@ -104,9 +116,10 @@ pub(super) async fn exporthistory(ctx: Ctx, args: Args) -> Result<Statement> {
     // Asked before and after, because a scan may begin or end meanwhile.
     let earlier_warning = wallet.balance_warning();
     let moves = Moves::read(&ctx, wallet.as_ref()).await?;
+    let by_fallback = ask(wallet.as_ref(), FallbackSpends).await.unwrap_or_default();
     let statement = select::query(wallet.as_ref(), |ledger| {
         let period = Period::read(ledger, &times);
-        let (csv, closing_balance) = period.rows(ledger, &moves, network);
+        let (csv, closing_balance) = period.rows(ledger, &moves, &by_fallback, network);
         let (opening_balance, unconfirmed) = (period.opening, period.unconfirmed);
         Statement { opening_balance, closing_balance, unconfirmed, csv, warnings: Vec::new() }
     })?;

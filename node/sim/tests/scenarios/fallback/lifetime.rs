@@ -202,6 +202,9 @@ async fn a_spend_by_the_fallback_key_raises_an_alarm_that_outlasts_a_restart_and
     tokio::time::sleep(std::time::Duration::from_secs(5)).await;
     assert!(warnings(&node).await.contains(&"spent"));
     assert_eq!(entries(&node).await, 1);
+    let statement = call(&chain, &node, "exporthistory", json!([])).await["csv"].take();
+    let marked = statement.as_str().unwrap().lines().filter(|row| row.contains("Spent by the fallback key"));
+    assert_eq!(Vec::from_iter(marked.map(|row| row.contains(&txid.to_string()))), [true, true]);
     chain.jump_clock(std::time::Duration::from_secs(31 * 86_400));
     assert!(!warnings(&node).await.contains(&"spent"));
     node.manager.shutdown().await;

@@ -6,7 +6,6 @@ use std::time::Duration;
 use bitcoin::bip32::{Xpriv, Xpub};
 use bitcoin::secp256k1::Secp256k1;
 use bitcoin::{Amount, Network, ScriptBuf};
-use keyless_cosigner::wire::refusal::Refusal;
 use keyless_rpc::error::RpcError;
 use keyless_rpc::wallet::backend::{Wallets, WarningKind};
 use keyless_sim::assert_cause;
@@ -15,7 +14,6 @@ use keyless_sim::cluster::{Cluster, Node, fund, until};
 use keyless_sim::rpc::Client;
 use keyless_wallet::errors::{CreateError, InvalidQuorum, RetirementError};
 use serde_json::{Value, json};
-use tss_wallet::policy::Denial;
 use tss_wallet::wallet::keychain::AddressType;
 
 use crate::policy::warnings::{appears, ends, peer_id, shown};
@@ -61,7 +59,8 @@ async fn two_wallets(policy: Value, retired: &[usize]) -> Office {
 
 async fn assert_over_limit(office: &Office, method: &str, params: Value) {
     let error = try_call(office, 0, method, params).await.unwrap_err();
-    assert_cause!(error, Refusal::Policy(Denial::Limit { .. }));
+    assert!(error.message.contains("above its limit of 100000000 sat"), "{error}");
+    assert_eq!(error.message.contains("until its operator runs retirewallet"), method == "movecoins", "{error}");
 }
 
 fn mine(chain: &FakeChain) {
