@@ -116,7 +116,7 @@ async fn movecoins(ctx: Ctx, args: Args) -> Result<Move> {
 
 /// A refusal advises to loosen the policy, which a move does not need.
 fn with_advice_to_retire(error: RpcError) -> RpcError {
-    if error.reason() != Some(Reason::Refused) {
+    if error.cause().and_then(|cause| cause.reason()) != Some(Reason::Refused) {
         return error;
     }
     let advice = "A member judges a move as a payment until its operator runs retirewallet, so try that first";
