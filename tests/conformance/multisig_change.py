@@ -24,6 +24,7 @@ from scene import master_key, with_checksum
 # A member knows so many scripts of each branch.
 RANGE = 1000
 WALLET = "quorum"
+INVALID_PARAMETER = -8
 OPTIONS = ("keypool=20", "signingtimeout=150")
 COIN_VALUE, FEE = 1_000_000, 10_000
 # BIP341's point without a known secret.
@@ -197,6 +198,14 @@ class Comparison:
         counts.update(["signed", "refused"])
         self.core.call("unloadwallet", name)
 
+    def refuses_unsignable(self, multisig, own):
+        """The quorum could not sign for its key on other branches, or without its origin."""
+        for changes in ({"branches": (2, 3)}, {"xpub": multisig.keys[own].xpub.split("]")[1]}):
+            descriptor = with_checksum(self.core, str(multisig.with_key(own, **changes)))
+            answer = self.member.ask("setsigningpolicy", [{"descriptors": [descriptor]}], WALLET)
+            expect(answer.code == INVALID_PARAMETER, f"{descriptor} gives {answer}")
+            self.counts["descriptors that cannot be registered"] += 1
+
     def run(self, pairs):
         forms = self.random.sample(FORMS, len(FORMS))
         for pair in range(pairs):
@@ -207,6 +216,7 @@ class Comparison:
             self.member.call("setsigningpolicy", policy | {"rules": [rule]})
             for side, (multisig, own) in enumerate(drawn):
                 self.compare(f"multisig{pair}-{side}", multisig, own, drawn[1 - side][0])
+                self.refuses_unsignable(multisig, own)
                 self.counts["descriptors"] += 1
 
 
