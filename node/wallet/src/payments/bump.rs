@@ -227,8 +227,7 @@ impl FeeBumper<'_> {
             (spend.version, spend.max_tx_weight) = (TRUC_VERSION, Some(TRUC_MAX_WEIGHT));
         }
         // A move has no change and may leave no other coin, so its only output pays the fee.
-        let is_move = outputs.len() == 1
-            && self.payer.quorum.keys().is_some_and(|keys| keys.successor_owns(&outputs[0].script_pubkey));
+        let is_move = matches!(&outputs[..], [only] if self.is_successors(&only.script_pubkey));
         {
             let wallet = self.ledger.lock();
             let is_change = |index: u32, script: &Script| match request.change_index {
@@ -275,6 +274,14 @@ impl FeeBumper<'_> {
             }
         };
         Ok(spend)
+    }
+
+    /// Whether a script is the successor's, also if only other members have retired this wallet so far.
+    fn is_successors(&self, script: &Script) -> bool {
+        let Some(keys) = self.payer.quorum.keys() else { return false };
+        let later = || self.payer.lineage.relatives(&keys).into_iter().filter(|other| !other.is_predecessor);
+        keys.successor_owns(script)
+            || later().filter_map(|other| other.ledger).any(|other| other.lock().is_mine(script))
     }
 
     /// Core's `CheckFeeRate`: checks that the requested fee rate is neither too low nor too high.
