@@ -38,7 +38,7 @@ use crate::payments::error::{PaymentError, Purpose};
 use crate::payments::funding::{Funder, FundingError, draft};
 use crate::payments::held::held_by_others;
 use crate::payments::replaceable::ensure_replaceable;
-use crate::payments::reservation::CoinReservation;
+use crate::payments::reservation::{CoinReservation, to_reserve};
 use crate::payments::retry;
 use crate::payments::stored::Unsigned;
 use crate::payments::table::{Active, PaymentTable};
@@ -270,7 +270,7 @@ impl Payer {
         let reservation = CoinReservation::new(&self.ledger);
         let drafted = self
             .funder
-            .with_change(params, || self.draft_and_reserve(payment, params, reservation.id, terms.coins))
+            .with_change(params, || self.draft_and_reserve(payment, params, reservation.id, terms.coins, note.replaces))
             .await;
         let (draft, items) = drafted.map_err(|error| PaymentError::funding(purpose, error))?;
         payment.set_lacks_coins(false);
@@ -298,6 +298,7 @@ impl Payer {
         params: &SpendParams,
         reservation: ClaimId,
         coins: CoinChoice,
+        replaces: Option<Txid>,
     ) -> Result<(Draft, Option<Vec<SigningItem>>), FundingError> {
         let mut preferences = self.preferences();
         preferences.part = self.preferred_coins();
@@ -315,7 +316,8 @@ impl Payer {
         // This member syncs its decision before it releases a partial signature, which covers the change address and the claim.
         let draft = wallet.without_sync(|wallet| draft(wallet, &params, &preferences))?;
         let items = wallet.signing_items(&draft.tx, SighashChoice::DEFAULT);
-        if let Err(error) = wallet.without_sync(|wallet| wallet.claim(&draft.outpoints(), reservation)) {
+        let reserved = to_reserve(&wallet, draft.outpoints(), replaces);
+        if let Err(error) = wallet.without_sync(|wallet| wallet.claim(&reserved, reservation)) {
             if let Some(change) = &draft.change {
                 wallet.return_change_address(change).map_err(DatabaseError::from)?;
             }
@@ -356,7 +358,8 @@ impl Payer {
             let coins = coins.collect::<Option<Vec<TxOut>>>();
             let items = wallet.signing_items(tx, SighashChoice::DEFAULT);
             let both = (coins.ok_or(PaymentError::Unsignable)?, items);
-            wallet.claim(&inputs, reservation.id)?;
+            let reserved = to_reserve(&wallet, inputs, note.replaces);
+            wallet.claim(&reserved, reservation.id)?;
             both
         };
         let deadline = Instant::now() + self.options.signing_timeout;

@@ -1,6 +1,8 @@
 //! Coin reservations, which keep concurrent payments from selecting the same coins.
 
+use bitcoin::{OutPoint, Txid};
 use keyless_cosigner::env::entropy;
+use tss_wallet::wallet::Wallet;
 use tss_wallet::wallet::locks::ClaimId;
 
 use crate::database::DatabaseError;
@@ -31,6 +33,16 @@ impl<'a> CoinReservation<'a> {
             tracing::error!(wallet = self.ledger.name(), %error, "a claim on coins could not be released");
         }
     }
+}
+
+/// The inputs that a transaction must reserve. A waiting payment may still hold a coin that another member has spent since, and must
+/// not keep that spend from being replaced. Replacements exclude each other by the outputs of their original.
+pub(crate) fn to_reserve(wallet: &Wallet, mut inputs: Vec<OutPoint>, replaces: Option<Txid>) -> Vec<OutPoint> {
+    if let Some(original) = replaces {
+        let is_of_original = |coin: OutPoint| wallet.ledger().spenders(coin).any(|spender| spender.txid == original);
+        inputs.retain(|coin| !(wallet.locks().is_claimed(*coin) && is_of_original(*coin)));
+    }
+    inputs
 }
 
 /// Releases the reservations that an earlier run left behind. Their signing sessions have ended.

@@ -21,6 +21,7 @@ use crate::payments::error::{PaymentError, WaitError};
 use crate::payments::idempotent::IdempotentPayment;
 use crate::payments::payer::Payer;
 use crate::payments::replaceable::outputs_of;
+use crate::payments::reservation::to_reserve;
 use crate::payments::stored::{StoredPayment, Unsigned};
 use crate::payments::table::Active;
 use crate::payments::versions::is_gone;
@@ -35,9 +36,10 @@ pub(crate) fn reserve_coins(payer: &Payer) -> Result<(), DatabaseError> {
     for Entry { payment, .. } in payer.table.select(|entry| entry.payment.state.is_waiting()) {
         let mut wallet = payer.ledger.lock();
         // As in `bumpfee`, no other payment may spend the outputs of a transaction that is being replaced.
-        let original = payment.request.and_then(|(_, unsigned)| wallet.ledger().get(&unsigned.replaces?));
+        let replaces = payment.request.and_then(|(_, unsigned)| unsigned.replaces);
+        let original = replaces.and_then(|txid| wallet.ledger().get(&txid));
         let outputs = original.into_iter().flat_map(|record| outputs_of(record.txid, &record.tx));
-        let coins: Vec<OutPoint> = payment.inputs.into_iter().chain(outputs).collect();
+        let coins: Vec<OutPoint> = to_reserve(&wallet, payment.inputs, replaces).into_iter().chain(outputs).collect();
         match wallet.claim(&coins, ClaimId(payment.id.0)) {
             // Two payments that spend the same coin cannot both be made.
             Ok(()) | Err(ClaimError::Claimed(_)) => {}
