@@ -9,6 +9,7 @@ mod approvals;
 mod book;
 mod extensions;
 mod full;
+mod hours;
 mod loosening;
 mod miss;
 mod recipient;
@@ -23,10 +24,11 @@ pub use approvals::ApprovalRules;
 pub use book::{Reservation, SpendBook};
 pub use extensions::{ExtensionError, Extensions, REGISTERED_DESCRIPTORS};
 pub use full::FullPolicy;
+pub use hours::Hours;
 pub use miss::ClosestRule;
 pub use recipient::{DestinationError, Recipient};
 pub use restrictions::{CrossScheme, Restrictions};
-pub use rule::{Action, Conditions, Destination, Hours, Rule};
+pub use rule::{Action, Conditions, Destination, Rule};
 
 use self::rule::Fit;
 use crate::ids::MemberId;
@@ -381,7 +383,7 @@ impl Policy {
         // A rule that asks about a recipient is not escaped by paying somebody else too, nor does it allow that.
         let mut asks = None;
         for rule in &self.rules {
-            match rule.fits(extensions, facts, book) {
+            match rule.fits(extensions.budget_of(rule), facts, book) {
                 Ok(Fit::No(_)) => {}
                 Ok(Fit::InPart(_)) => asks = asks.or(Some(rule)),
                 Err(what) => return Verdict::Refuse(Denial::Missing { what: what.to_owned() }),

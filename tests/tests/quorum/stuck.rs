@@ -90,8 +90,10 @@ fn any_member_bumps_or_cancels_a_payment_and_the_statement_adds_up() {
     let replaces = &request["replaces"];
     assert_eq!((&replaces["txids"], &replaces["effect"]), (&json!([sent]), &json!("feebump")));
     assert_eq!(sat(&replaces["extra_fee"]), sat(&bump["fee"]) - sat(&bump["origfee"]));
-    let record = |wallet: &RpcClient| wallet.call("listpaymentrequests", json!([1]))[0].take();
-    until_true("the payer lists the request", DEADLINE, || record(&a)["replaces"] == *replaces);
+    let record = |wallet: &RpcClient| wallet.call("listpaymentrequests", json!([1]))[0].clone();
+    for wallet in [&a, &b] {
+        until_true("the request is listed", DEADLINE, || record(wallet)["replaces"] == *replaces);
+    }
 
     // Both listings report this member's own freeze, and the record stays a fee bump once it is paid.
     b.call("freezewallet", json!(["a drill"]));

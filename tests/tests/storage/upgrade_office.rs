@@ -61,7 +61,12 @@ fn each_member_alone_gives_the_recorded_answers() {
     let fixture = Fixture::unpack(RELEASE);
     for (number, member) in fixture.office().members.iter_mut().enumerate() {
         member.start();
-        assert_contains(&office_answers(member), &fixture.recorded[OFFICE][number], &office_dir(number));
+        let mut expected = fixture.recorded[OFFICE][number].clone();
+        // The fixture's fallback key has an origin that contradicts its depth, which 0.3.0 did not notice.
+        if let Some(Value::Array(warnings)) = expected.pointer_mut("/fallback/warnings") {
+            warnings.insert(0, json!({"type": "fallback_origin"}));
+        }
+        assert_contains(&office_answers(member), &expected, &office_dir(number));
         member.stop();
     }
 }

@@ -51,7 +51,7 @@ impl ApprovalRules {
         }
         for rule in &policy.rules {
             let action = if rule.action == Action::Sign { Action::Ask } else { rule.action };
-            let fit = rule.fits_as(action, extensions, facts, book);
+            let fit = rule.fits_as(action, extensions.budget_of(rule), facts, book);
             if !matches!(fit, Ok(Fit::No(_))) {
                 operators.extend(self.operators_of(me, rule));
             }

@@ -49,7 +49,7 @@ impl FullPolicy {
     /// For a request that no rule allows: the rule whose conditions it gets furthest through. Of equals it is the last, since later
     /// rules usually allow more. `None` if every rule refuses.
     pub fn closest_rule(&self, facts: &Facts, book: &SpendBook) -> Option<ClosestRule> {
-        let missed = |rule: &Rule| match rule.fits(&self.extensions, facts, book) {
+        let missed = |rule: &Rule| match rule.fits(self.extensions.budget_of(rule), facts, book) {
             Ok(Fit::No(miss) | Fit::InPart(miss)) => Some(ClosestRule { name: rule.name.clone(), miss }),
             Ok(Fit::Whole) | Err(_) => None,
         };

@@ -5,9 +5,10 @@ use std::collections::BTreeSet;
 use bitcoin::{Amount, Network, Script, ScriptBuf};
 use serde::{Deserialize, Serialize};
 
+use super::hours::Hours;
 use super::miss::Miss;
 use super::recipient::{DestinationError, Recipient};
-use super::{Extensions, Facts, Limit, Spend, SpendBook, Subject, TIME_OF_DAY};
+use super::{Facts, Limit, Spend, SpendBook, Subject, TIME_OF_DAY};
 use crate::ids::MemberId;
 
 /// A fee up to this never keeps a rule from matching, so that small payments pass when fees are high.
@@ -20,27 +21,6 @@ pub enum Action {
     /// The operator decides.
     Ask,
     Refuse,
-}
-
-/// A part of the day, UTC. A range that ends before it begins goes over midnight.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Hours {
-    pub from_minute: u16,
-    pub to_minute: u16,
-}
-
-const MINUTES_OF_DAY: u16 = 24 * 60;
-
-impl Hours {
-    pub(super) fn is_valid(self) -> bool {
-        self.from_minute < MINUTES_OF_DAY && self.to_minute <= MINUTES_OF_DAY && self.from_minute != self.to_minute
-    }
-
-    pub(super) fn hold(self, time_of_day: u32) -> bool {
-        let minute = time_of_day / 60;
-        let (from, to) = (u32::from(self.from_minute), u32::from(self.to_minute));
-        if from < to { (from..to).contains(&minute) } else { minute >= from || minute < to }
-    }
 }
 
 /// Whom a rule is about: an address, or all scripts of a descriptor in its window.
@@ -111,16 +91,16 @@ pub(super) enum Fit {
 }
 
 impl Rule {
-    /// Whether all conditions hold; the error names what is not known.
-    pub(super) fn fits(&self, extensions: &Extensions, facts: &Facts, book: &SpendBook) -> Result<Fit, &'static str> {
-        self.fits_as(self.action, extensions, facts, book)
+    /// Whether all conditions hold, and the rule's fee budget if it has one; the error names what is not known.
+    pub(super) fn fits(&self, budget: Option<&Limit>, facts: &Facts, book: &SpendBook) -> Result<Fit, &'static str> {
+        self.fits_as(self.action, budget, facts, book)
     }
 
     /// How far the conditions would hold if the rule had this action, which decides how its recipients are matched.
     pub(super) fn fits_as(
         &self,
         action: Action,
-        extensions: &Extensions,
+        budget: Option<&Limit>,
         facts: &Facts,
         book: &SpendBook,
     ) -> Result<Fit, &'static str> {
@@ -149,7 +129,6 @@ impl Rule {
         if let Some(most) = max_amount.filter(|most| spend.amount() > *most) {
             return Ok(Fit::No(Miss::Amount { amount: spend.amount(), most }));
         }
-        let budget = extensions.budget_of(self);
         match (self.uncovered_fee(spend).filter(|_| fit == Fit::Whole && budget.is_none()), action) {
             (Some(miss), Action::Sign) => return Ok(Fit::No(miss)),
             (Some(miss), Action::Ask) => fit = Fit::InPart(miss),

@@ -6,6 +6,7 @@ pub mod form;
 pub mod review;
 mod subject;
 pub mod sweep;
+mod unconfirmed;
 
 use axum::response::Response;
 use keyless_api::approvals::view::Purpose;

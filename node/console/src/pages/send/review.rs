@@ -14,7 +14,7 @@ use maud::{Markup, html};
 use serde_json::json;
 
 use super::draft::{Draft, Reviewed};
-use super::sweep;
+use super::unconfirmed;
 use crate::form::Form;
 use crate::markup::format::{abbreviated, btc, grouped, time};
 use crate::markup::{Tone, banner, card, copyable, hidden, table};
@@ -70,7 +70,7 @@ async fn content(page: &Page) -> CallResult<Markup> {
         listed: &draft.list.recipients,
     };
     let session = kept.session.lock().await.clone();
-    let warnings = html! { (held_coins(page, current, session.as_deref())) (warnings(kept, current)) (sweep::unconfirmed(page, &draft.unconfirmed_spends)) };
+    let warnings = html! { (held_coins(page, current, session.as_deref())) (warnings(kept, current)) (unconfirmed::links(page, &draft.unconfirmed_spends)) };
     Ok(html! {
         div #review .narrow.stack {
             (card(view.purpose.title(), html! {

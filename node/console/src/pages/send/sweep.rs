@@ -6,13 +6,13 @@ use maud::{Markup, html};
 use serde_json::json;
 
 use super::draft::Draft;
-use super::review;
+use super::{review, unconfirmed};
+use crate::markup::Tone;
 use crate::markup::format::count;
-use crate::markup::{Tone, banner};
 use crate::node::CallResult;
 use crate::outcome::Outcome;
 use crate::page::Page;
-use crate::view::{fee, history};
+use crate::view::fee;
 
 pub fn fields(page: &Page) -> Markup {
     html! {
@@ -22,14 +22,8 @@ pub fn fields(page: &Page) -> Markup {
             small { "The oldest go first. Anyone can see that coins spent together have one owner." }
         }
         (fee::fields(page, "6"))
-        @if let Some(txids) = page.outcome.shown::<Vec<String>>() { (unconfirmed(page, txids)) }
+        @if let Some(txids) = page.outcome.shown::<Vec<String>>() { (unconfirmed::links(page, txids)) }
     }
-}
-
-/// Links to the `unconfirmed_spends` of a result.
-pub fn unconfirmed(page: &Page, txids: &[String]) -> Markup {
-    let links = html! { @for txid in txids { " " (history::link(page.rpc.wallet.as_deref(), txid)) } };
-    html! { @if !txids.is_empty() { (banner(Tone::Warn, html! { "To speed up an unconfirmed transaction, open it:" (links) })) } }
 }
 
 /// The node itself warns of locked coins.

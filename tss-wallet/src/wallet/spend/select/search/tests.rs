@@ -1,5 +1,7 @@
 //! The searches against a trial of every subset.
 
+#![allow(clippy::unwrap_used)]
+
 use rand::SeedableRng;
 use rand_chacha::ChaCha20Rng;
 
