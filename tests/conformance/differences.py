@@ -108,9 +108,17 @@ def signs_single_without_output(it):
     return str(it.call.get("sighashtype")).startswith("SINGLE") and len(tx.inputs) > len(tx.outputs)
 
 
+def has_quorum_keys(it):
+    return it.scene.shape.keys == "quorum" and it.call.wallet == "main"
+
+
+def is_restored_quorum(it):
+    """The test restores a wallet from its backup to take back a payment. A quorum then skips what it had leased."""
+    return has_quorum_keys(it) and it.scene.restorations > 0
+
+
 def skips_leased_addresses(it):
-    """The test restores a wallet from its backup to take back a payment."""
-    if it.scene.shape.keys != "quorum" or it.call.wallet != "main" or not it.scene.restorations:
+    if not is_restored_quorum(it):
         return False
     core, ours = (it.scene.on_core("getaddressinfo", address) for address in (it.core, it.ours))
     # bitcoind does not know an address beyond its keypool.
@@ -146,6 +154,16 @@ def weighs_legacy_input(it):
         return False
     fees = [int(fee) for fee in re.findall(r"fee:? (\d+)", f"{it.core} {it.ours}")]
     return 0 < fees[0] - fees[1] <= fee_at(costs.request.rate, 1) + 1
+
+
+def names_removed_coin(it):
+    txid = it.scene.prunable.txid
+    is_removed = all(point[0] != txid for point in it.scene.coins)
+    return is_removed and it.has(rf"error -4: Not solvable pre-selected input COutPoint\({txid[:10]}", "")
+
+
+def names_coin_twice(it):
+    return it.has("success", "error -4: .* is spent twice") and len(set(it.detail.points)) < len(it.detail.points)
 
 
 DIFFERENCES = [
@@ -228,6 +246,22 @@ DIFFERENCES = [
         "rule, fee|same coins, another fee",
         weighs_legacy_input,
     ),
+    Difference(
+        "a descriptor's range may be one longer",
+        "listdescriptors",
+        r"result\.descriptors\[\]\.range\[\]",
+        lambda it: it.ours == it.core + 1,
+    ),
+    Difference("needs no solving data after `removeprunedfunds`", SELECTING, "error", names_removed_coin),
+    Difference("Refuses to sign if a coin is named twice", "sendall", "error", names_coin_twice),
+    Difference("`pkh` first", "gethdkeys", "result order", has_quorum_keys),
+    Difference(
+        "Indexes have [gaps]",
+        "listdescriptors",
+        r"result\.descriptors\[\]\.(next|next_index|range\[\])",
+        lambda it: is_restored_quorum(it) and it.ours > it.core,
+    ),
+    Difference("leased from the quorum", "getwalletinfo", r"result\.keypoolsize", is_restored_quorum),
     Difference("Keep version 3", "|".join(BUMPING), r"tx\.version", bumps_version_3),
     Difference(
         "Refuse a payment that any of the wallet's has replaced in the mempool",

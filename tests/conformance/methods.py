@@ -67,7 +67,8 @@ METHODS = {
     "rescanblockchain": writing(8, READ),
     "restorewallet": writing(6, NONE),
     "setlabel": writing(10),
-    "setwalletflag": writing(6, ("main", *SPARE)),
+    # On a wallet with payments, Keyless would know the reused addresses at once, and Core only after a rescan.
+    "setwalletflag": writing(6, ("blank", "third")),
     "signmessage": Method(10),
     "signrawtransactionwithwallet": Method(24),
     "simulaterawtransaction": Method(14),

@@ -81,7 +81,10 @@ class Network:
         """Waits for the wallets, then advances the clock."""
         self.now += 30
         for node in self.all:
-            node.batch([("syncwithvalidationinterfacequeue",), ("setmocktime", self.now)])
+            _, wallets = node.batch([("syncwithvalidationinterfacequeue",), ("listwallets",)])
+            for wallet in wallets:
+                node.call("getbalance", wallet=wallet)
+            node.call("setmocktime", self.now)
 
     def output(self, point):
         return self.txs[point[0]].outputs[point[1]]

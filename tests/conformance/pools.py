@@ -66,7 +66,7 @@ class Pools:
         self.rate_place = self.pick(["fee_rate"] * 4 + ["feeRate"]) if method in FUNDING[2:4] else "fee_rate"
         self.fee_in_options = method not in ("send", "sendall") or random.random() < 0.5
         self.names_inputs = method in FUNDING[:4] and random.random() < 0.3
-        self.in_options = False
+        self.in_options = self.is_paid = False
 
     def members(self, declared):
         return {it.name: self.value(it) for it in declared if it.required or self.random.random() < self.odds(it.name)}
@@ -278,7 +278,18 @@ class Pools:
             f"addr({scene.foreign[2]})",
         ]
         others += [f"wsh(multi(1,{STRANGER_KEY},{key}/3/*))", f"combo({STRANGER_KEY})"]
-        return with_checksum(scene.core, self.pick(own + others))
+        descriptor = self.pick(own + others)
+        self.is_paid = descriptor in own
+        return with_checksum(scene.core, descriptor)
+
+    def of_range(self, _):
+        # Core also finds the coins below a range's start, so the wallets would differ for the rest of the scene.
+        return self.pick([5, 30, [0, 10], [0 if self.is_paid else 2, 40], [5, 2]])
+
+    def of_backup_file(self, _):
+        # bitcoind's wallet of the quorum's keys is blank and imported, and Keyless's is not.
+        names = ["copy", "other"] + ["scene"] * 2 * (self.scene.shape.keys != "quorum")
+        return f"{DIRECTORY}/{self.pick(names)}.bak"
 
     def of_descriptors(self, argument):
         return (
@@ -333,14 +344,12 @@ CONSTANTS = {
     "newsize": (0, 5, 30),
     "flag": ("avoid_reuse", "avoid_reuse", "avoid_reuse", "blank", "disable_private_keys", "descriptor_wallet"),
     "timestamp": ("now", "now", 0, START_TIME),
-    "range": (5, 30, [0, 10], [2, 40], [5, 2]),
     "next_index": (0, 3, 50),
     "wallet_name filename": WALLETS,
     "passphrase oldpassphrase newpassphrase": PASSPHRASES,
     # A wallet that locks itself in the middle of a scene would do so at another call on each node.
     "timeout": (UNLOCK_SECONDS,),
     "destination": [f"{DIRECTORY}/{name}.bak" for name in ("copy", "copy", "other", "missing/copy")],
-    "backup_file": [f"{DIRECTORY}/{name}.bak" for name in ("scene", "scene", "copy", "other")],
 }
 for names, values in CONSTANTS.items():
     for name in names.split():

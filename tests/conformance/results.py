@@ -128,6 +128,9 @@ def comparable(call, scene, node, result):
         ]
         return result | {"descriptors": rows}
     if method == "getwalletinfo":
+        # bitcoind gets the quorum's keys by an import into a blank wallet.
+        if scene.shape.keys == "quorum" and node is core:
+            result = result | {"blank": False, "flags": [flag for flag in result["flags"] if flag != "blank"]}
         return result | {"keypoolsize_hd_internal": result["keypoolsize_hd_internal"] > 0}
     return result
 
