@@ -73,18 +73,23 @@ fn a_sweep_shuffles_its_inputs_and_says_what_avoid_reuse_leaves() {
 
 #[test]
 fn the_estimate_is_conservative_unless_the_payment_is_replaceable() {
-    let (node, wallet) = funded(4, &[]);
-    // Only the longer horizons remember that the low rate once took ten blocks.
-    let pay = |rate: u32| wallet.call("sendtoaddress", json!({"address": AWAY, "amount": 0.01, "fee_rate": rate}));
-    for _ in 0..12 {
-        (0..3).for_each(|_| drop(pay(50)));
+    // The estimator ignores a payment with an unconfirmed parent, so each of a batch needs a coin of its own.
+    let (node, wallet) = funded(12, &["consolidatefeerate=0"]);
+    let pay_batch = |rate: u32| {
+        for _ in 0..12 {
+            wallet.call("sendtoaddress", json!({"address": AWAY, "amount": 0.01, "fee_rate": rate}));
+        }
+    };
+    for _ in 0..6 {
+        pay_batch(50);
         node.mine(1, AWAY);
     }
-    (0..12).for_each(|_| drop(pay(5)));
+    // Only the longer horizons remember that the low rate once took ten blocks.
+    pay_batch(5);
     (0..10).for_each(|_| drop(node.call("generateblock", json!([AWAY, []]))));
-    node.mine(200, AWAY);
-    for _ in 0..8 {
-        (0..3).for_each(|_| drop(pay(5)));
+    node.mine(100, AWAY);
+    for _ in 0..3 {
+        pay_batch(5);
         node.mine(1, AWAY);
     }
     let estimate = |mode: &str| sat(&node.call("estimatesmartfee", json!([2, mode]))["feerate"]) / 1_000;
