@@ -272,10 +272,13 @@ pub(super) fn subtract_fee_from(value: &Value, names: &[&str]) -> Result<Vec<boo
     if value.is_null() {
         return Ok(chosen);
     }
-    if value.as_arr().is_none() && value.as_obj().is_none() {
-        return Err(RpcError::new(code::RPC_MISC_ERROR, "JSON value is not an object or array as expected"));
-    }
-    for entry in args::arr_of(value)? {
+    // Core reads an object's values too, and refuses its type later, with the other options.
+    let entries: Vec<&Value> = match value {
+        Value::Arr(entries) => entries.iter().collect(),
+        Value::Obj(members) => members.iter().map(|(_, entry)| entry).collect(),
+        _ => return Err(RpcError::misc("JSON value is not an object or array as expected")),
+    };
+    for entry in entries {
         let position: i32 = match entry {
             Value::Str(name) => {
                 let at = names.iter().position(|known| known == name);

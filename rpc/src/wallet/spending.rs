@@ -159,7 +159,8 @@ pub(super) async fn send(ctx: Ctx, args: Args) -> RpcResult {
     options::apply(wallet.as_ref(), &mut request, &options, network, false)?;
     let own =
         select::query(wallet.as_ref(), |ledger| request.inputs.iter().all(|input| is_own(ledger, input.outpoint)))?;
-    if own && is_sent_at_once(wallet.as_ref(), &options) {
+    let delivery = Delivery::of(&options)?;
+    if own && delivery.is_at_once(wallet.as_ref()) {
         let note = SendNote { idempotency_key: params::idempotency_key(args.opt_str(6)?)?, ..SendNote::default() };
         let sent = wallet.send(&request, &note).await.map_err(as_wallet_error)?;
         return Ok(Value::obj().with("txid", sent.txid).with("complete", true).with_opt("joined", joined()));
@@ -168,16 +169,30 @@ pub(super) async fn send(ctx: Ctx, args: Args) -> RpcResult {
         return Err(RpcError::invalid_parameter("idempotency_key needs a payment that is signed and sent at once"));
     }
     let funded = wallet.fund(&request).await?;
-    finish(wallet.as_ref(), funded.tx, &options).await
+    finish(wallet.as_ref(), funded.tx, delivery).await
 }
 
-/// Whether a payment with the wallet's own coins is to be signed and sent, and can be.
-pub(super) fn is_sent_at_once(wallet: &dyn WalletHandle, options: &Value) -> bool {
-    let is_to_be =
-        !options.member("psbt").as_bool().unwrap_or(false) && options.member("add_to_wallet").as_bool().unwrap_or(true);
-    // A script that needs others' signatures yields a PSBT.
-    let signs_alone = select::query(wallet, |ledger| ledger.signs_alone()).unwrap_or(false);
-    is_to_be && signs_alone && wallet.settings().private_keys_enabled && select::ensure_unlocked(wallet).is_ok()
+/// What the options `psbt` and `add_to_wallet` ask to be done with a signed transaction.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Delivery {
+    Send,
+    Show,
+}
+
+impl Delivery {
+    pub fn of(options: &Value) -> Result<Self> {
+        let wants_psbt = params::optional(options, "psbt", args::bool_of)?.unwrap_or(false);
+        let adds_to_wallet = params::optional(options, "add_to_wallet", args::bool_of)?.unwrap_or(true);
+        Ok(if adds_to_wallet && !wants_psbt { Self::Send } else { Self::Show })
+    }
+
+    /// Whether a payment with the wallet's own coins is to be signed and sent, and can be.
+    pub fn is_at_once(self, wallet: &dyn WalletHandle) -> bool {
+        // A script that needs others' signatures yields a PSBT.
+        let signs_alone = select::query(wallet, |ledger| ledger.signs_alone()).unwrap_or(false);
+        let can_sign = signs_alone && wallet.settings().private_keys_enabled && select::ensure_unlocked(wallet).is_ok();
+        self == Self::Send && can_sign
+    }
 }
 
 /// Whether a coin is the wallet's.
@@ -196,21 +211,19 @@ fn as_wallet_error(error: RpcError) -> RpcError {
 }
 
 /// Core's `FinishTransaction`: signed; sent if it is complete and the options do not say otherwise, shown if not sent.
-pub(super) async fn finish(wallet: &dyn WalletHandle, tx: Transaction, options: &Value) -> RpcResult {
+pub(super) async fn finish(wallet: &dyn WalletHandle, tx: Transaction, delivery: Delivery) -> RpcResult {
     // What a locked wallet cannot sign is handed out unsigned.
     let sign = wallet.settings().private_keys_enabled && select::ensure_unlocked(wallet).is_ok();
     let update = PsbtOptions { sign, sighash: None, bip32_derivs: true, finalize: true };
     let processed = super::updating::funded(wallet, tx, wallet.settings().psbt_version, update).await?;
     let complete = processed.tx.is_some();
-    let want_psbt = options.member("psbt").as_bool().unwrap_or(false);
-    let add_to_wallet = options.member("add_to_wallet").as_bool().unwrap_or(true);
     let mut out = Value::obj();
-    if want_psbt || !complete || !add_to_wallet {
+    if delivery == Delivery::Show || !complete {
         out.push("psbt", processed.base64);
     }
     if let Some(tx) = processed.tx {
         out.push("txid", tx.compute_txid());
-        if add_to_wallet && !want_psbt {
+        if delivery == Delivery::Send {
             wallet.commit(tx, &SendNote::default()).await?;
         } else {
             out.push("hex", serialize_hex(&tx));

@@ -18,7 +18,7 @@ use crate::json::Value;
 use crate::table::RpcResult;
 
 use super::backend::{CoinState, Ledger, Result, UnspentFilter, WalletHandle};
-use super::spending::{finish, is_sent_at_once, send_options};
+use super::spending::{Delivery, finish, send_options};
 use super::{options, params, select};
 
 pub(super) async fn sendall(ctx: Ctx, args: Args) -> RpcResult {
@@ -75,13 +75,14 @@ pub(super) async fn sendall(ctx: Ctx, args: Args) -> RpcResult {
     let coins = sweep.outpoints();
     let draft = sweep.draft(recipients.collect(), lock_time).map_err(refusal)?;
     let tx = draft.divide(wallet.bump_fee(&coins, rate).await?).map_err(refusal)?;
-    if is_set("lock_unspents")? {
+    let (locks_coins, delivery) = (is_set("lock_unspents")?, Delivery::of(&asked)?);
+    if locks_coins {
         wallet.lock_coins(&coins, false).await?;
     }
-    let result = if is_sent_at_once(wallet.as_ref(), &asked) {
+    let result = if delivery.is_at_once(wallet.as_ref()) {
         Value::obj().with("txid", wallet.send_built(tx).await?).with("complete", true)
     } else {
-        finish(wallet.as_ref(), tx, &asked).await?
+        finish(wallet.as_ref(), tx, delivery).await?
     };
     Ok(result.with_opt("warnings", warnings))
 }
