@@ -183,6 +183,9 @@ impl Member {
     pub fn start(&self) -> Result<()> {
         let logged_before = fs::metadata(self.log_file()).map_or(0, |file| file.len());
         let Err(printed) = output(self.node_command()?.arg("-daemonwait")) else { return Ok(()) };
+        // The daemon reports its failure before it ends, and would count as running until then.
+        let has_ended = || self.started_processes().is_empty().then_some(()).ok_or_else(String::new);
+        let _ = wait_for(has_ended);
         // After the fork, errors reach only the log.
         let log = fs::read(self.log_file()).unwrap_or_default();
         let new = usize::try_from(logged_before).ok().and_then(|start| log.get(start..)).unwrap_or(&log);
