@@ -31,10 +31,6 @@ block networking 'behind NAT' '<peer ID of C>' "$id_c" '<peer ID of the other on
 holds nat 'length == 2' enumeratecosigners
 stop nat
 
-block quorum-setup cosignerbind=0.0.0.0 signet=1 '' '<setup code of bob>' "$code_b" '<peer ID of carol>' "$id_c" | node quorum signet
-holds quorum 'length == 2' enumeratecosigners
-stop quorum
-
 block networking onlynet=onion | node tor signet
 holds tor '[.networks[] | select(.reachable) | .name] == ["onion"]' getnetworkinfo
 holds tor .listening getcosignerinfo

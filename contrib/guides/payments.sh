@@ -1,4 +1,4 @@
-# The commands of stuck-payments.md, one-wallet.md, monitoring.md and importing-keys.md, on a quorum of three nodes.
+# The commands of stuck-payments.md, one-wallet.md, monitoring.md, pruning.md and importing-keys.md, on a quorum of three nodes.
 # shellcheck source=contrib/guides/common.bash
 . "$(dirname "$0")/common.bash"
 
@@ -33,8 +33,15 @@ eventually in_mempool bob "$txid"
 on bob inline stuck-payments 'keyless-cli -named bumpdeposit <txid> fee_rate=20' '<txid>' "$txid"
 holds bob '.descendantcount == 2' getmempoolentry "$txid"
 
-prints Supplier on bob run one-wallet setlabel
+prints Supplier on alice run one-wallet setlabel
+eventually holds bob '.text == "Supplier" and (.confirmed | not)' getlabelinfo $stranger
+on bob inline one-wallet 'confirmlabel <address> Supplier' '<address>' $stranger
+holds bob .confirmed getlabelinfo $stranger
 eventually holds carol '.labels == ["Supplier"]' getaddressinfo $stranger
+
+cli carol unloadwallet vault false
+on carol run pruning loadwallet
+jq -e '.keylesswallet | index("vault")' carol/.bitcoin/regtest/settings.json
 
 on alice run monitoring 'keyless-cli verifyauditlog'
 

@@ -1,18 +1,18 @@
-# The commands of backup-and-recovery.md, and those of if-keyless-is-gone.md that need no bitcoind.
+# The commands of backups.md and lost-member.md, and those of if-keyless-is-gone.md that need no bitcoind.
 # shellcheck source=contrib/guides/common.bash
 . "$(dirname "$0")/common.bash"
 
 new_quorum
 backup=mnt/usb/keyless/vault-epoch0.bak
 cli alice encryptwallet secret
-on alice run backup-and-recovery 'keyless-cli backupwallet' <<<secret
+on alice run backups 'keyless-cli backupwallet' <<<secret
 holds alice .backup_verified getquoruminfo
 
 # A new machine takes the place of alice, from her backup.
 stop alice
 new_node restored
 # The second line is for an encrypted backup.
-on restored run backup-and-recovery 'type passphrase=' 'keyless-cli restorewallet' '#' <<<passphrase=secret
+on restored run lost-member 'type passphrase=' 'keyless-cli restorewallet' '#' <<<passphrase=secret
 cli restored setupcosigner alice 127.0.0.1:0
 for member in bob carol; do cli restored addcosigner "$(code $member)"; done
 eventually sees restored 2
@@ -26,10 +26,10 @@ stop carol
 new_member successor carol
 cli successor addnode 127.0.0.1:20041 onetry
 for member in restored bob; do
-    on $member run backup-and-recovery replacemember 'keyless-cli recovershare' '#' \
+    on $member run lost-member replacemember 'keyless-cli recovershare' '#' \
         '<code of the new machine>' "$(code successor)" '<its fingerprint>' "$(get successor .fingerprint getcosignerinfo)" >$member.json
 done
-on successor run backup-and-recovery replacemember 'keyless-cli replacemember' '#' '<line 1>' "$(jq -r .line restored.json)" \
+on successor run lost-member replacemember 'keyless-cli replacemember' '#' '<line 1>' "$(jq -r .line restored.json)" \
     '<line 2>' "$(jq -r .line bob.json)" '<wallet fingerprint>' "$(jq -r .wallet_fingerprint bob.json)"
 pays successor
 
@@ -39,7 +39,7 @@ mv bob/.bitcoin/regtest/wallets/vault lost-vault
 start bob
 cli bob addnode 127.0.0.1:20041 onetry
 eventually sees bob 2
-on bob inline backup-and-recovery 'repairshare vault "" "<wallet fingerprint>"' \
+on bob inline lost-member 'repairshare vault "" "<wallet fingerprint>"' \
     '<wallet fingerprint>' "$(get successor .fingerprint getquoruminfo)"
 eventually has_wallet bob
 pays bob
@@ -58,7 +58,7 @@ stop bob
 cli last-bob addnode 127.0.0.1:20061 onetry
 for member in alice bob; do
     cp $member.bak $backup
-    on "last-$member" run backup-and-recovery force=true
+    on "last-$member" run lost-member force=true
     cli "last-$member" setupcosigner "last-$member" 127.0.0.1:0
 done
 introduce last-alice last-bob

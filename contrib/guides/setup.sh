@@ -1,4 +1,4 @@
-# The commands of quorum-setup.md, and the automatic backups and paper shares of backup-and-recovery.md.
+# The commands of quorum-setup.md, and the automatic backups and paper shares of backups.md.
 # shellcheck source=contrib/guides/common.bash
 . "$(dirname "$0")/common.bash"
 
@@ -20,7 +20,7 @@ eventually holds bob ".txid == \"$txid\"" gettransaction "$txid"
 address=$stranger prints "$txid" on bob run quorum-setup idempotency_key=invoice
 pays bob
 
-run backup-and-recovery --paper vault-epoch0.bak "--passphrase-file passphrase.txt mnt/usb/keyless/vault-epoch0.bak >words.txt" \
+run backups --paper vault-epoch0.bak "--passphrase-file passphrase.txt mnt/usb/keyless/vault-epoch0.bak >words.txt" \
     '--type-words sheet.txt' '--type-words sheet.txt <words.txt' 'keyless-cli record' "HOME=$work/alice keyless-cli record" '<epoch>' 0
 
 # alice unlocks at start, and backs up each new share.
