@@ -2,6 +2,7 @@
 //! nothing between them; and one key with libsecp256k1.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,10 +10,11 @@ use bitcoin::Network;
 use bitcoin::key::Keypair;
 use bitcoin::secp256k1::rand::{self, random};
 use bitcoin::secp256k1::{Message, SECP256K1};
+use tss_wallet::sign::{self, Commitment, Commitments, NoncePool, Roast};
 use tss_wallet::wallet::keychain::{AddressType, Branch, ChainId, KeyId};
 use tss_wallet::{
-    Dkg, DkgParams, EcdsaModes, KeyShare, MemberId, Outgoing, PartyIndex, Recipient, Roster, SessionId, SignItem,
-    SignParams, SigningIdentity, SigningSession, Split,
+    Dkg, DkgParams, EcdsaMode, EcdsaModes, KeyShare, MemberId, Outgoing, PartyIndex, Recipient, Roster, SessionId,
+    SignItem, SignParams, SigningIdentity, SigningSession, Split,
 };
 
 use crate::cpu;
@@ -29,6 +31,15 @@ pub struct Traffic {
     pub messages: u64,
     /// Bodies alone, without envelopes.
     pub bytes: u64,
+}
+
+impl Traffic {
+    /// Counts a message, and passes it on.
+    pub fn count<'a>(&mut self, body: &'a [u8]) -> &'a [u8] {
+        self.messages += 1;
+        self.bytes += body.len() as u64;
+        body
+    }
 }
 
 /// What a ceremony costs its machines alone.
@@ -58,10 +69,8 @@ pub fn run<M>(
     let mut queue: VecDeque<Packet> = first.into_iter().flat_map(|(from, out)| post(from, out)).collect();
     let mut traffic = Traffic::default();
     while let Some(Packet { from, to, body }) = queue.pop_front() {
-        traffic.messages += 1;
-        traffic.bytes += body.len() as u64;
         let machine = machines.get_mut(&to).expect("messages go to members");
-        queue.extend(post(to, feed(machine, from, &body)));
+        queue.extend(post(to, feed(machine, from, traffic.count(&body))));
     }
     traffic
 }
@@ -88,28 +97,63 @@ pub fn generate(threshold: u8, count: u8) -> Vec<Arc<KeyShare>> {
 
 /// CPU time of all t signers together for so many inputs; the least of some runs.
 pub fn signing(shares: &[Arc<KeyShare>], address_type: AddressType, inputs: u32, runs: u32) -> Duration {
-    let threshold = usize::from(shares[0].public().roster.threshold());
+    tss_wallet::sign::keep_on_this_thread();
+    (0..runs).map(|_| sign(shares, address_type, 0..inputs).cpu).min().expect("there is a run")
+}
+
+/// Has the first t members sign once with each of these keys, by the protocol that a node uses for the address type.
+pub fn sign(shares: &[Arc<KeyShare>], address_type: AddressType, indexes: Range<u32>) -> Floor {
+    let shares = &shares[..usize::from(shares[0].public().roster.threshold())];
     let chain = ChainId::new(address_type, Branch::External);
-    let once = || {
-        let items = (0..inputs).map(|index| SignItem { key: KeyId { chain, index }, message: random() }).collect();
-        let signers: Vec<PartyIndex> = shares[..threshold].iter().map(|share| share.me()).collect();
-        let params = SignParams { session: SessionId(random()), signers, items, banned: BTreeSet::new() };
-        let (machines, spent) = cpu::timed(|| {
-            let mut machines = BTreeMap::new();
-            let mut first = Vec::new();
-            for share in &shares[..threshold] {
-                let (machine, out) =
-                    SigningSession::start(Arc::clone(share), &params, &random()).expect("signing starts");
-                first.push((share.me(), out));
-                machines.insert(share.me(), machine);
-            }
-            run(&mut machines, first, |machine, from, body| machine.receive(from, body).expect("all are honest"));
-            machines
-        });
-        assert!(machines.values().all(|machine| machine.finished().is_some()), "all have the signatures");
-        spent
+    let items = indexes.map(|index| SignItem { key: KeyId { chain, index }, message: random() }).collect();
+    let signers = shares.iter().map(|share| share.me()).collect();
+    let params = SignParams { session: SessionId(random()), signers, items, banned: BTreeSet::new() };
+    let protocol = if address_type == AddressType::Bech32m { sign_in_one_round } else { sign_in_session };
+    let (traffic, cpu) = cpu::timed(|| protocol(shares, &params));
+    Floor { cpu, traffic }
+}
+
+fn sign_in_session(shares: &[Arc<KeyShare>], params: &SignParams) -> Traffic {
+    let mut machines = BTreeMap::new();
+    let mut first = Vec::new();
+    for share in shares {
+        let started = SigningSession::start_in(EcdsaMode::V2, Arc::clone(share), &params.into(), &random());
+        let (machine, out) = started.expect("signing starts");
+        first.push((share.me(), out));
+        machines.insert(share.me(), machine);
+    }
+    let traffic = run(&mut machines, first, |machine, from, body| machine.receive(from, body).expect("all are honest"));
+    assert!(machines.values().all(|machine| machine.finished().is_some()), "all have the signatures");
+    traffic
+}
+
+/// Includes the nonces, which a node makes ahead of time. The first member coordinates.
+fn sign_in_one_round(shares: &[Arc<KeyShare>], params: &SignParams) -> Traffic {
+    let mut traffic = Traffic::default();
+    let mut carry = |commitments: &[Commitment]| {
+        Commitment::parse_all(traffic.count(&Commitment::concat(commitments))).expect("valid points")
     };
-    (0..runs).map(|_| once()).min().expect("there is a run")
+    let mut roast = Roast::new(Arc::clone(&shares[0]), params.items.clone()).expect("taproot items");
+    let mut pools: Vec<_> = shares[1..].iter().map(|share| (share, NoncePool::default())).collect();
+    for (share, pool) in &mut pools {
+        let offered = carry(&pool.issue(share, params.items.len(), &random()));
+        roast.offer(share.me(), offered).expect("all are honest");
+    }
+    let started = roast.start(params.session, &params.signers, &random()).expect("enough are ready");
+    let mut answers = Vec::new();
+    for (share, pool) in &mut pools {
+        let named: Commitments = started.commitments.iter().map(|(party, list)| (*party, carry(list))).collect();
+        let nonces = pool.take(&named[&share.me()], &sign::nonce_use(params)).expect("the nonces are unused");
+        answers.push((share.me(), sign::answer(share, params, &named, nonces).expect("a valid request")));
+    }
+    let mut signatures = None;
+    for (from, answer) in &answers {
+        signatures = roast.receive(params.session, *from, traffic.count(answer)).expect("all are honest");
+    }
+    assert!(signatures.is_some(), "the coordinator has the signatures");
+    // The request also holds each message.
+    traffic.bytes += (answers.len() * params.items.len() * size_of::<[u8; 32]>()) as u64;
+    traffic
 }
 
 /// CPU time of libsecp256k1 for as many signatures with one private key each.

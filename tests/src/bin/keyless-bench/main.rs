@@ -1,7 +1,7 @@
 //! Measures what the project promises about speed, with real processes on loopback. Prints tables in Markdown. Where an
 //! aim is missed beside bitcoind, or a policy costs too much, the exit code says so.
 //!
-//! `keyless-bench signing [--short] [2-of-3] [3-of-5]`, `keyless-bench losses [--short]`,
+//! `keyless-bench signing [--short] [2-of-3] [3-of-5]`, `keyless-bench losses [--short]`, `keyless-bench signatures`,
 //! `keyless-bench ceremonies [2-of-3] [3-of-5] [5-of-9] [7-of-10]`,
 //! `keyless-bench node [--short|overhead]`, `keyless-bench many-wallets [--short]`,
 //! `keyless-bench replication [--short]`, `keyless-bench console [--unspent] [COUNT]`,
@@ -28,6 +28,7 @@ mod payments;
 mod peers;
 mod replication;
 mod scale;
+mod signatures;
 mod stats;
 mod sync;
 
@@ -41,6 +42,7 @@ use crate::stats::{Sample, ms};
 
 const USAGE: &str = "usage: keyless-bench signing [--short] [2-of-3] [3-of-5]\n       keyless-bench losses [--short]\n       \
                      keyless-bench ceremonies [2-of-3] [3-of-5] [5-of-9] [7-of-10]\n       \
+                     keyless-bench signatures\n       \
                      keyless-bench replication [--short]\n       \
                      keyless-bench console [--unspent] [COUNT]\n       \
                      keyless-bench node [--short|overhead]\n       \
@@ -81,6 +83,7 @@ fn main() -> ExitCode {
         Some((&"payments", rest)) => payments_command(rest),
         Some((&"console", ["--unspent", rest @ ..])) => console_command(rest, true),
         Some((&"console", rest)) => console_command(rest, false),
+        Some((&"signatures", [])) => signatures_command(),
         Some((&"losses", [])) => losses_command(FULL.losses),
         Some((&"losses", ["--short"])) => losses_command(SHORT.losses),
         Some((&"replication", [])) => replication_command(100_000),
@@ -103,6 +106,11 @@ fn console_command(args: &[&str], keeps_coins: bool) -> ExitCode {
     let Some(size) = size else { return usage() };
     println!("{}", machine());
     if console::run(size, keeps_coins) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+fn signatures_command() -> ExitCode {
+    println!("{}", machine());
+    if signatures::run() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 fn many_wallets_command(count: usize) -> ExitCode {
