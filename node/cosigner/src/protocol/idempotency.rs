@@ -105,7 +105,26 @@ pub fn admit(share_state: &EpochState, by: &MemberId, checked: &Checked) -> Resu
     if !holds(share_state).begin(&digest(name), by, *txid, Instant::now()) {
         return Err(Refusal::KeyHeld);
     }
+    check_remembered(share_state, by)?;
     check_consistent(share_state, checked)
+}
+
+/// Refuses a payment that the next epoch might know nothing of. If t members leave at once, they can still sign with each
+/// other until they hear that the change is complete. One of any t has dealt for it, and so has a record of it.
+fn check_remembered(share_state: &EpochState, coordinator: &MemberId) -> Result<(), Refusal> {
+    let leaving = share_state.store().leaving().map_err(|error| Refusal::Storage(error.to_string()))?;
+    for next in leaving.iter().filter(|next| next.epoch > share_state.epoch()) {
+        let leaves = |member: &MemberId| next.roster.index_of(member).is_none();
+        let leavers = share_state.members().iter().filter(|member| leaves(member)).count();
+        if leaves(coordinator) && leavers >= usize::from(share_state.threshold()) {
+            return Err(Refusal::Failed(format!(
+                "it has agreed to leave the quorum together with the payer in epoch {}, which could then pay this \
+                 idempotency key again; pay from a member that stays, or run refreshshares if that change has failed",
+                next.epoch
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Checks that a payment is the one that this member already signed under its idempotency key, or spends a wallet coin
