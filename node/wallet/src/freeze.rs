@@ -41,7 +41,13 @@ pub(crate) async fn freeze(keys: &Keys, reason: &str) -> Vec<String> {
         } else {
             "has not confirmed the freeze, and can sign until it hears of it"
         };
-        messages.push(format!("{} {state}. Ask its operator to run freezewallet.", peer_name(member)));
+        // A thief would learn of the freeze, and not follow the advice.
+        let advice = if share_state.suspended().contains(member) {
+            "It is suspended here"
+        } else {
+            "Ask its operator to run freezewallet"
+        };
+        messages.push(format!("{} {state}. {advice}.", peer_name(member)));
     }
     messages.extend(outdated.iter().map(|member| warnings::outdated(member).message));
     if unconfirmed.len() >= usize::from(share_state.threshold()) {

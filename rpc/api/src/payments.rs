@@ -18,7 +18,7 @@ pub struct Output {
 #[result]
 pub struct Payment {
     pub output: Inline<Output>,
-    /// In listpendingapprovals and reviewpsbt: the wallet's successor, if it owns the address.
+    /// In listpendingapprovals, listpaymentrequests and reviewpsbt: the wallet's successor, if it owns the address.
     pub successor: Option<String>,
     /// In listpendingapprovals and reviewpsbt: the recipient's label, and who set it.
     pub label: Option<Label>,

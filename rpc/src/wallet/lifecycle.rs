@@ -106,7 +106,7 @@ pub(super) const METHODS: &[Declaration] = &[
             req(
                 "peerid",
                 Kind::Str,
-                "The peer ID or name of the member to suspend. This node's own suspends its own share."
+                "The peer ID or name of the member to suspend. To stop this member signing, pass its own peer ID."
             )
             .text(),
             opt("reason", Kind::Str, "A note that all members see, the suspended one included.").text().default("\"\""),

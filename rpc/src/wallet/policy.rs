@@ -35,7 +35,7 @@ const NEW_DESCRIPTOR: &str = "The shares alone do not find the coins of a descri
 pub(super) const METHODS: &[Declaration] = &[
     own("getsigningpolicy", Viewer, Quick, answer!(getsigningpolicy)).about(&[
         "Shows the policy that decides what this member signs for the wallet.",
-        "On regtest, a wallet starts with a policy that signs everything below a fee cap. On other networks it \
+        "On regtest, a wallet starts with a policy that signs everything. On other networks it \
              starts with none, and this member signs nothing.",
     ]),
     own("setsigningpolicy", Administrator, Quick, answer!(setsigningpolicy))

@@ -3,7 +3,7 @@
 use bitcoin::consensus::encode::serialize_hex;
 use bitcoin::{OutPoint, Transaction};
 
-use crate::args::Args;
+use crate::args::{self, Args};
 use crate::backend::Ctx;
 use crate::caller::Reply;
 use crate::error::{RpcError, code};

@@ -61,7 +61,8 @@ fn what_is_not_sent_is_shown() {
 fn a_wish_not_to_send_that_is_no_boolean_sends_nothing() {
     let wallets = with_coins(&[100_000]);
     for options in [r#"{"add_to_wallet":"false"}"#, r#"{"psbt":"true"}"#] {
-        let error = call_at(&wallets, None, "sendall", &format!(r#"[["{OTHER}"],null,null,null,{options}]"#)).unwrap_err();
+        let error =
+            call_at(&wallets, None, "sendall", &format!(r#"[["{OTHER}"],null,null,null,{options}]"#)).unwrap_err();
         assert_eq!((error.code, &*error.message), (-3, "JSON value of type string is not of expected type bool"));
         assert!(wallets.loaded[0].asked.lock().unwrap().committed.is_none());
     }
