@@ -10,6 +10,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     if std::env::var("ROCKSDB_LIB_DIR").is_ok_and(|value| value == "built-by-tss-wallet") {
         rocksdb::build()?;
     }
+    #[cfg(feature = "store")]
+    rocksdb::build_unsynced_env()?;
     Ok(())
 }
 
@@ -79,6 +81,14 @@ mod rocksdb {
         // `librocksdb-sys` names the library to the linker.
         println!("cargo::rustc-link-search=native={}", directory.display());
         Ok(())
+    }
+
+    /// Compiles our one class of RocksDB, whoever compiles the rest.
+    pub fn build_unsynced_env() -> Result<()> {
+        const FILE: &str = "src/store/unsynced.cc";
+        println!("cargo::rerun-if-changed={FILE}");
+        let source = PathBuf::from(env::var("DEP_ROCKSDB_CARGO_MANIFEST_DIR")?);
+        Ok(compiler(&source)?.cargo_metadata(true).file(FILE).try_compile("keyless_unsynced")?)
     }
 
     /// Writes files that each include about `unit_bytes` of RocksDB's source.

@@ -143,6 +143,7 @@ pub fn read(args: &Args, cosigning: &CosignerOptions) -> Result<WalletOptions, S
         backup_dir: backup_dir(args),
         allow_key_import: cosigning.allow_key_import,
         nonce_stock: cosigning.nonce_stock,
+        waives_syncs: waives_syncs(args, cosigning),
 
         warnings,
     })
@@ -183,10 +184,16 @@ fn report_ignored(args: &Args) {
     if args.get_bool("-walletcrosschain", false) {
         args.init_warning(CROSSCHAIN_IGNORED);
     }
+}
+
+fn waives_syncs(args: &Args, cosigning: &CosignerOptions) -> bool {
+    let is_asked = args.get_bool("-unsafesqlitesync", false);
+    let is_embedded = cosigning.dev_quorum.is_some() && cosigning.port_at_start().is_none();
     // Only logged: test frameworks set it, and treat any output on stderr as a failure.
-    if args.get_bool("-unsafesqlitesync", false) {
-        tracing::info!("-unsafesqlitesync is ignored: wallet databases are always synced to disk");
+    if is_asked && !is_embedded {
+        tracing::info!("-unsafesqlitesync is ignored: it applies only to a node with an embedded quorum");
     }
+    is_asked && is_embedded
 }
 
 fn keypool(args: &Args) -> Option<u32> {

@@ -2,7 +2,7 @@
 //!
 //! Owns atomic batches, and which writes are synced or flushed. The rows of a family belong to their owner; the sealed
 //! share is [`ShareStore`]'s. `recovery` opens the database with its `options` under its `lock`, `schema` versions it, and
-//! `watermark` tracks what is synced. `connection` reopens it after a write `failure`, and stops it at any `damage`. `anchor`
+//! `watermark` tracks what is synced, unless the database is `unsynced`. `connection` reopens it after a write `failure`, and stops it at any `damage`. `anchor`
 //! notices when its files are taken away, and `logs` when writes are missing between them.
 
 mod anchor;
@@ -17,6 +17,7 @@ mod range;
 mod recovery;
 mod schema;
 mod shares;
+mod unsynced;
 mod watermark;
 
 use std::collections::BTreeSet;
@@ -322,6 +323,11 @@ impl WalletDb {
             // If this fails, the log still holds the writes, as after a crash.
             let _ = self.flush();
         }
+        self.connection.close();
+    }
+
+    /// The same for a database that is about to be deleted. Its log still holds all writes, as after a crash.
+    pub fn close_without_flush(&self) {
         self.connection.close();
     }
 

@@ -103,6 +103,11 @@ fn member_dir(wallet_dir: &Path, position: u8) -> PathBuf {
     if position == 1 { wallet_dir.to_owned() } else { wallet_dir.join(format!("cosigner-{position}")) }
 }
 
+/// The directories that a wallet's embedded co-signers can have.
+pub fn member_dirs(wallet_dir: &Path) -> impl Iterator<Item = PathBuf> {
+    (1..=MAX_MEMBERS).map(|position| member_dir(wallet_dir, position))
+}
+
 impl Embedded {
     /// Starts the co-signers in a wallet's directory and creates any missing identities. If `name` is given, they open
     /// their shares of that wallet. Needs a tokio runtime.
@@ -198,6 +203,11 @@ impl Embedded {
 
     pub fn cores(&self) -> &[Arc<Cosigner>] {
         &self.cores
+    }
+
+    /// The shares of all co-signers but this node's own.
+    pub fn other_states(&self) -> impl Iterator<Item = Arc<EpochState>> {
+        self.cores.iter().skip(1).flat_map(|cosigner| cosigner.states())
     }
 
     pub fn devquorum(&self) -> Devquorum {

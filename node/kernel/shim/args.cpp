@@ -64,7 +64,7 @@ const Option WALLET_OPTIONS[]{
     {"-signer=<cmd>", "Ignored, with a warning: external signers are not supported", ANY},
     {"-spendzeroconfchange", "Spend unconfirmed change when sending transactions (default: 1)", ANY},
     {"-txconfirmtarget=<n>", "If no fee is set, include enough fee so transactions begin confirmation on average within n blocks (default: 6)", ANY},
-    {"-unsafesqlitesync", "Accepted for scripts written for Bitcoin Core; has no effect", ANY | ArgsManager::DEBUG_ONLY},
+    {"-unsafesqlitesync", "Do not sync wallets to disk, so that a power cut may damage them. For tests only; ignored unless the quorum is embedded (default: 0)", ANY | ArgsManager::DEBUG_ONLY},
     {"-wallet=<path>", "Wallet to load at startup. Can be used multiple times to load multiple wallets", ANY | ArgsManager::NETWORK_ONLY},
     {"-walletautoload", "Add a wallet of a quorum of nodes to the startup list when createwallet or restorewallet is called here without load_on_startup. With 0, these calls leave the list alone, as in Bitcoin Core (default: 1)", ANY},
     {"-walletbroadcast", "Make the wallet broadcast transactions (default: 1)", ANY},

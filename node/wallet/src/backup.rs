@@ -169,12 +169,10 @@ impl Backup {
             parts.iter_mut().for_each(Part::remove_previous_epoch);
         }
         if let Some(Keys { quorum: Quorum::Embedded(embedded), .. }) = keys {
-            for cosigner in embedded.cores().iter().skip(1) {
-                for share_state in cosigner.states() {
-                    let name = share_state.dir().file_name().map(|name| name.to_string_lossy().into_owned());
-                    let read = || archive::read_part(share_state.dir(), &name.unwrap_or_default(), share_state.db());
-                    parts.push(share_state.enforcer().with_writes_paused(read)?);
-                }
+            for share_state in embedded.other_states() {
+                let name = share_state.dir().file_name().map(|name| name.to_string_lossy().into_owned());
+                let read = || archive::read_part(share_state.dir(), &name.unwrap_or_default(), share_state.db());
+                parts.push(share_state.enforcer().with_writes_paused(read)?);
             }
         }
         // The operator may yet cancel a scheduled loosening, and a restore must not bring it back.

@@ -49,7 +49,7 @@ impl SharedLedger {
         &self.name
     }
 
-    pub(crate) fn db(&self) -> &WalletDb {
+    pub(crate) fn db(&self) -> &Arc<WalletDb> {
         &self.db
     }
 

@@ -5,6 +5,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use keyless_cosigner::env::Environment;
+use keyless_durable::Waiver;
 use parking_lot::MutexGuard;
 use tss_wallet::WalletDb;
 use tss_wallet::wallet::Wallet;
@@ -70,11 +71,14 @@ pub struct LoadedWallet {
     pub(crate) backup: Arc<Backup>,
     pub(crate) automatic_backup: Arc<AutomaticBackup>,
     pub(crate) checkpoint: Checkpoint,
+    waiver: Option<Arc<Waiver>>,
 }
 
 impl LoadedWallet {
     pub(crate) fn new(node: &NodeServices, name: &str, db: Arc<WalletDb>, wallet: Wallet, keys: Option<Keys>) -> Self {
         let NodeServices { options, chain, env, feed, is_serving, lineage } = node.clone();
+        let is_share = matches!(keys, Some(Keys { quorum: Quorum::Network(_), .. }));
+        let waiver = if is_share { None } else { options.waive_syncs(&options.wallet_dir(name)).map(Arc::new) };
         let ledger = Arc::new(SharedLedger::new(
             name.to_owned(),
             db,
@@ -143,6 +147,7 @@ impl LoadedWallet {
             pool,
             broadcaster,
             signer,
+            waiver,
         }
     }
 
@@ -208,18 +213,15 @@ impl LoadedWallet {
         if let Err(error) = self.wallet().settle() {
             tracing::warn!(wallet = self.name(), %error, "reserved addresses could not be returned to the pool, and will be skipped");
         }
+        let mut databases = vec![Arc::clone(self.ledger.db())];
         if let Some(Keys { quorum: Quorum::Embedded(embedded), .. }) = self.keys() {
+            databases.extend(embedded.other_states().map(|share_state| Arc::clone(share_state.db())));
             embedded.stop().await;
         }
-        // Closing the database flushes it too, but a call that is still running may keep it open until the process
-        // ends.
-        if let Err(error) = self.ledger.db().flush() {
-            tracing::warn!(wallet = self.name(), %error, "the wallet could not be flushed; keep its *.log files");
-        }
         self.sync.prune_lock.release();
-        let name = self.name().to_owned();
+        let (name, _waiver) = (self.name().to_owned(), self.waiver.clone());
         drop(self);
-        match location.pack().await {
+        match location.pack(&databases).await {
             Ok(()) => {}
             // Calls that are still running keep the database open, so the wallet stays a directory.
             Err(ContainerError::InUse) => tracing::info!(
@@ -229,6 +231,12 @@ impl LoadedWallet {
             Err(error) => {
                 tracing::warn!(wallet = name, %error, "the closed wallet could not be packed into wallet.dat, and stays a directory")
             }
+        }
+        // Closing a database flushes it too, but a call that is still running may keep it open until the process ends.
+        if !location.is_packed()
+            && let Err(error) = databases[0].flush()
+        {
+            tracing::warn!(wallet = name, %error, "the wallet could not be flushed; keep its *.log files");
         }
     }
 }

@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use bitcoin::Amount;
 use keyless_cosigner::context::config::ShareDirs;
-use keyless_cosigner::embedded::Devquorum;
+use keyless_cosigner::embedded::{self, Devquorum};
 use keyless_cosigner::share::names;
+use keyless_durable::Waiver;
 use keyless_p2p::cosigners::{self, ChainId, Identity, Multiaddr, Names, SetupCode};
 use keyless_rpc::wallet::backend::PsbtVersion;
 use tss_wallet::MemberId;
@@ -97,6 +98,8 @@ pub struct WalletOptions {
     pub allow_key_import: bool,
     /// `-stocknonces`, where it is set.
     pub nonce_stock: Option<bool>,
+    /// `-unsafesqlitesync` on a node with an embedded quorum. It never applies to the share of a networked member.
+    pub waives_syncs: bool,
 
     /// Warnings about these options, which Core reports only when it opens a wallet, and each time it does.
     pub warnings: Vec<String>,
@@ -155,6 +158,12 @@ impl WalletOptions {
     /// after a restart without operator action.
     pub(crate) fn share_on_startup(&self, requested: Option<bool>) -> Option<bool> {
         requested.or(self.autoload.then_some(true))
+    }
+
+    /// Applies `-unsafesqlitesync` to the directory of a self-contained wallet.
+    pub(crate) fn waive_syncs(&self, dir: &Path) -> Option<Waiver> {
+        let dirs = || embedded::member_dirs(dir).flat_map(|dir| [dir.join("db"), dir]).collect();
+        self.waives_syncs.then(|| Waiver::new(dirs()))
     }
 
     /// Who is told of changed transactions.

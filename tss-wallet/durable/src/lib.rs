@@ -1,10 +1,14 @@
 //! Durable file writes. A replaced file holds either its old or its new contents after a crash.
 
+mod unsynced;
+
 use std::fs;
 use std::io::{self, Write};
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 use std::sync::{Mutex, PoisonError};
+
+pub use unsynced::{Waiver, is_unsynced};
 
 /// Suffix of a file that is still being written. Not `.part`, which has its own meaning beside a wallet.
 const UNFINISHED: &str = ".unfinished";
@@ -15,6 +19,9 @@ static REPLACING: Mutex<()> = Mutex::new(());
 /// Syncs the directory that contains a file.
 pub fn sync_parent(path: &Path) -> io::Result<()> {
     let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    if is_unsynced(parent) {
+        return Ok(());
+    }
     match fs::File::open(parent)?.sync_all() {
         // Some network filesystems do not sync directories.
         Err(error) if matches!(error.kind(), io::ErrorKind::InvalidInput | io::ErrorKind::Unsupported) => Ok(()),
@@ -24,8 +31,13 @@ pub fn sync_parent(path: &Path) -> io::Result<()> {
 
 /// Syncs the contents and the directory of a file that other code has written.
 pub fn sync(path: &Path) -> io::Result<()> {
-    fs::File::open(path)?.sync_all()?;
+    sync_contents(&fs::File::open(path)?, path)?;
     sync_parent(path)
+}
+
+/// Syncs only the contents of a file that is open at `path`.
+pub fn sync_contents(file: &fs::File, path: &Path) -> io::Result<()> {
+    if path.parent().is_some_and(is_unsynced) { Ok(()) } else { file.sync_all() }
 }
 
 /// Writes a file that only its owner can read. Durable on return; a crash before that leaves a partial file.
@@ -43,7 +55,7 @@ fn write_contents(path: &Path, parts: &[&[u8]]) -> io::Result<()> {
     // `create_new` refuses a file or link that another user has put there to read the contents.
     let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
     parts.iter().try_for_each(|part| file.write_all(part))?;
-    file.sync_all()
+    sync_contents(&file, path)
 }
 
 /// Creates a directory if it does not exist. Durable on return.

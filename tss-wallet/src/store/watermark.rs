@@ -10,6 +10,8 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
+use keyless_durable as durable;
+
 use crate::ids::tagged_hash;
 
 /// The name of the file.
@@ -65,7 +67,7 @@ impl Watermark {
         let must_sync = read(&file).is_none_or(|stored| stored > sequence);
         *self.sequence.lock().unwrap_or_else(PoisonError::into_inner) = sequence;
         file.write_all_at(&encode(sequence), 0)?;
-        if must_sync { file.sync_all() } else { Ok(()) }
+        if must_sync { durable::sync_contents(&file, &self.path) } else { Ok(()) }
     }
 
     /// Records that all writes up to `sequence` are on disk.
@@ -84,7 +86,7 @@ impl Watermark {
 
     /// Makes the number durable. If that fails, the older number is still a valid lower bound.
     pub(super) fn sync(&self) {
-        let _ = self.open().and_then(|file| file.sync_data());
+        let _ = self.open().and_then(|file| durable::sync_contents(&file, &self.path));
     }
 }
 

@@ -59,16 +59,14 @@ fn has_only(dir: &Path, fits: impl Fn(&str) -> bool) -> bool {
 pub fn set_complete(dir: &Path) -> Result<(), StateError> {
     let path = dir.join(COMPLETE);
     let failed = |error| StateError::Io { path: path.clone(), error };
-    fs::File::create(&path).and_then(|file| file.sync_all()).map_err(failed)?;
-    fs::File::open(dir).and_then(|dir| dir.sync_all()).map_err(failed)
+    fs::File::create(&path).and_then(|_| keyless_durable::sync(&path)).map_err(failed)
 }
 
 /// Durably removes the completion marker.
 pub fn unset_complete(dir: &Path) -> Result<(), StateError> {
     let path = dir.join(COMPLETE);
     let failed = |error| StateError::Io { path: path.clone(), error };
-    fs::remove_file(&path).map_err(failed)?;
-    fs::File::open(dir).and_then(|dir| dir.sync_all()).map_err(failed)
+    fs::remove_file(&path).and_then(|()| keyless_durable::sync_parent(&path)).map_err(failed)
 }
 
 /// Stores a wallet's description. Called before its share is stored.

@@ -21,7 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bitcoin::Network;
-use keyless_cosigner::env::{Disk, Instant, entropy, open_when_free};
+use keyless_cosigner::env::{Disk, Instant, entropy, open_when_free, sleep};
 use keyless_cosigner::error::state::StateError;
 use keyless_cosigner::share::{directory, names};
 use keyless_durable as durable;
@@ -39,6 +39,7 @@ pub(crate) const PART: &str = "wallet.dat.part";
 pub(crate) const UNNAMED: &str = ".unnamed";
 /// How long packing waits for the wallet's last user to release its database.
 const PACK_TIMEOUT: Duration = Duration::from_secs(10);
+const RELEASE_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Why a wallet was not unpacked or packed.
 #[derive(Debug, thiserror::Error)]
@@ -326,9 +327,9 @@ impl Location {
         Ok(databases)
     }
 
-    /// Packs a closed wallet into its file. Waits briefly for the last user to release the database; on timeout the
-    /// wallet stays a directory.
-    pub async fn pack(&self) -> Result<(), ContainerError> {
+    /// Packs a closed wallet into its file. `still_open` spares reopening its databases, which are closed if this succeeds.
+    /// Waits briefly for their other users to release them; on timeout the wallet stays a directory.
+    pub async fn pack(&self, still_open: &[Arc<WalletDb>]) -> Result<(), ContainerError> {
         if !directory::is_complete(&self.dir) || !archive::is_self_contained(&self.dir) {
             return Ok(());
         }
@@ -336,7 +337,7 @@ impl Location {
         let mut open = Vec::with_capacity(dirs.len());
         let deadline = Instant::now() + PACK_TIMEOUT;
         for (name, dir) in dirs {
-            let db = open_when_free(&Disk, &dir.join("db"), deadline.saturating_duration_since(Instant::now())).await?;
+            let db = take_over(&dir.join("db"), still_open, deadline).await?;
             open.push((name, dir, db));
         }
         let parts =
@@ -349,9 +350,25 @@ impl Location {
         // From here on the file is authoritative.
         directory::unset_complete(&self.dir)?;
         durable::rename(&part, &self.file).map_err(io(&part))?;
-        drop(open);
+        open.iter().for_each(|(.., db)| db.close_without_flush());
         remove_parts(&self.dir).await
     }
+}
+
+/// The database at a path, once nobody else can write to it.
+async fn take_over(path: &Path, open: &[Arc<WalletDb>], deadline: Instant) -> Result<Arc<WalletDb>, ContainerError> {
+    let Some(db) = open.iter().find(|db| db.is_at(path)) else {
+        return Ok(open_when_free(&Disk, path, deadline.saturating_duration_since(Instant::now())).await?);
+    };
+    while Arc::strong_count(db) > 1 {
+        if Instant::now() >= deadline {
+            return Err(ContainerError::InUse);
+        }
+        sleep(RELEASE_POLL_INTERVAL).await;
+    }
+    // The files of a damaged database must stay.
+    db.recover()?;
+    Ok(Arc::clone(db))
 }
 
 /// Removes the files that unpacking creates, and the directory itself if it is the unnamed wallet's.

@@ -32,7 +32,7 @@ pub(crate) fn create_dir_without_keys(store: &dyn Store, dir: &Path) -> Result<A
     let db = store.open(&dir.join("db")).map_err(DatabaseError::from)?;
     let marker = dir.join(MARKER);
     std::fs::File::create(&marker)
-        .and_then(|file| file.sync_all())
+        .and_then(|file| keyless_durable::sync_contents(&file, &marker))
         .map_err(|error| CreateDirError::Marker { path: marker, error })?;
     directory::set_complete(dir).map_err(DatabaseError::from)?;
     Ok(db)

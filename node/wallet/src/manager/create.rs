@@ -251,6 +251,7 @@ impl Creator<'_> {
         }
         let _directory = directory?;
         ensure_vacant(&dir)?;
+        let _waiver = if networked.is_none() { self.options.waive_syncs(&dir) } else { None };
         if has_no_keys {
             return self.create_without_keys(request, &dir).await;
         }

@@ -260,6 +260,8 @@ impl Loader<'_> {
         if !location.is_taken() && !dir.exists() {
             return Err(missing(if name.is_empty() { UnusableCause::UnknownFormat } else { UnusableCause::Missing }));
         }
+        let is_self_contained = location.is_packed() || archive::is_self_contained(&dir);
+        let _waiver = if is_self_contained { self.node.options.waive_syncs(&dir) } else { None };
         let unpacked = location.unpack(self.node.chain.network()).await.map_err(|error| match error {
             ContainerError::Archive(ArchiveError::Newer(newer)) => {
                 VerificationError::NewerFormat { file: location.file.clone(), newer }.into()

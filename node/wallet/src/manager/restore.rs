@@ -185,6 +185,7 @@ impl Restorer<'_> {
         if Format::of(&request.file).is_some() {
             return self.restore_core_wallet(dir, reservation, request).await;
         }
+        let _waiver = self.options.waive_syncs(dir).filter(|_| !archive::holds_share(&request.file));
         archive::begin_restore(dir).map_err(|error| unusable(dir, error))?;
         for db in archive::unpack(&request.file, dir, Unpack::Restore).map_err(|error| unusable(dir, error))? {
             old_state::drop_approvals(&db).map_err(|error| unusable(dir, error))?;
