@@ -13,7 +13,7 @@ use crate::quorum::Discovery;
 use crate::{Daemon, Options, Quorum, RpcClient};
 
 /// The releases that have a fixture.
-pub const RELEASES: [&str; 4] = ["c0e13f9", "f185abe", "0.2.0", "0.3.0"];
+pub const RELEASES: [&str; 5] = ["c0e13f9", "f185abe", "0.2.0", "0.3.0", "0.4.0"];
 /// For writing and opening a fixture. The clock stands still, because a member signs nothing while its tip looks old.
 /// Block files compress well when they are not obfuscated.
 pub const CONF: [&str; 2] = ["mocktime=1735689600", "blocksxor=0"];
@@ -32,8 +32,12 @@ pub const SUPPLIER: &str = "bcrt1qrp33g0q5c5txsp9arysrx4k6zdkfs4nce4xj0gdcccefvp
 pub const KILLED: &str = "killed";
 /// The second quorum, whose wallets are named for their states. Since 0.3.0.
 pub const OFFICE: &str = "office";
-/// In seconds, of the office's wallet `frozen`.
+/// In seconds, of the office's wallets `frozen` and `vault`.
 pub const LOOSENING_DELAY: u64 = 3_600;
+/// The directory of the node that was stopped while its `-walletnotify` command ran. Since 0.4.0.
+pub const NOTIFYING: &str = "notifying";
+/// The recorded descriptor and PSBTs of the multisig in which the office's wallet `vault` has a key. Since 0.4.0.
+pub const MULTISIG: &str = "multisig";
 
 /// The directory of a member of the office.
 pub fn office_dir(member: usize) -> String {
@@ -80,6 +84,10 @@ pub fn answers(wallet: &RpcClient) -> Value {
         for method in ["listpaymentrequests", "listchangerequests"] {
             all[method] = wallet.call(method, json!([]));
         }
+        // An obstacle depends on who is online, and on how long the member has run.
+        for request in all["listpaymentrequests"].as_array_mut().expect("a list") {
+            request.as_object_mut().expect("an object").remove("obstacle");
+        }
     }
     all
 }
@@ -98,6 +106,7 @@ pub fn office_answers(member: &Daemon) -> Value {
         for field in ["fallback", "successor", "removed"] {
             all["getquoruminfo"][field] = quorum[field].clone();
         }
+        all["backups"] = backup_answers(&wallet);
         all["members"] = columns(&quorum["members"], &["peerid", "share", "lastseen"]);
         all["warnings"] = columns(&quorum["warning_details"], &["type", "members", "reported_by"]);
         let mut sessions = wallet.call("listsigningsessions", json!([]));

@@ -21,6 +21,8 @@ mod startup;
 mod upgrade;
 #[path = "storage/upgrade_office.rs"]
 mod upgrade_office;
+#[path = "storage/upgrade_safeguards.rs"]
+mod upgrade_safeguards;
 
 use std::time::Duration;
 

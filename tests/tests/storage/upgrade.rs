@@ -18,7 +18,7 @@ use super::{AWAY, DEADLINE, assert_signs};
 const FIRST_RELEASE: &str = "c0e13f9";
 /// The releases whose shares allow the old ECDSA protocol.
 const WITH_OLD_ECDSA: [&str; 2] = [FIRST_RELEASE, "f185abe"];
-/// The releases with replicated facts, imported keys, waiting payments and archived transactions.
+/// The releases with replicated facts, imported keys, waiting payments and archived transactions. 0.4.0 stores them like 0.3.0.
 const WITH_ARCHIVE: [&str; 2] = ["0.2.0", "0.3.0"];
 
 /// Later releases may add fields to an object. Everything else must be equal.

@@ -46,8 +46,11 @@ const NEW_ROWS: [(usize, &str, Family, &[u8]); 25] = [
 
 #[test]
 fn the_fixture_holds_the_rows_that_its_release_added() {
-    let fixture = Fixture::unpack(RELEASE);
-    for rows in NEW_ROWS.chunk_by(|a, b| (a.0, a.1) == (b.0, b.1)) {
+    assert_office_holds(&Fixture::unpack(RELEASE), &NEW_ROWS);
+}
+
+pub(super) fn assert_office_holds(fixture: &Fixture, rows: &[(usize, &str, Family, &[u8])]) {
+    for rows in rows.chunk_by(|a, b| (a.0, a.1) == (b.0, b.1)) {
         let path = format!("{}/regtest/wallets/{}/db", office_dir(rows[0].0), rows[0].1);
         let db = WalletDb::open(&fixture.path(&path)).unwrap();
         for (.., family, prefix) in rows {

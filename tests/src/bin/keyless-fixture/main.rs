@@ -2,19 +2,21 @@
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 mod office;
+mod vault;
 
 use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use bitcoin::bip32::Xpriv;
+use bitcoin::bip32::{Xpriv, Xpub};
 use bitcoin::consensus::encode::serialize_hex;
+use bitcoin::secp256k1::Secp256k1;
 use bitcoin::{
     Address, Amount, Network, OutPoint, ScriptBuf, Transaction, TxIn, TxOut, Witness, absolute, transaction,
 };
 use keyless_tests::fixture::{
-    CONF, ENCRYPTED_MEMBER, HISTORY, KILLED, OFFICE, PASSPHRASE, SOLO, SUPPLIER, answers, backup_answers,
-    history_answers, member_dir, tar,
+    CONF, ENCRYPTED_MEMBER, HISTORY, KILLED, MULTISIG, NOTIFYING, OFFICE, PASSPHRASE, SOLO, SUPPLIER, answers,
+    backup_answers, history_answers, member_dir, tar,
 };
 use keyless_tests::quorum::Discovery;
 use keyless_tests::wait::{until, until_true};
@@ -31,7 +33,8 @@ fn main() {
     let mut recorded = record_quorum(dir.path());
     recorded[SOLO] = record_solo(dir.path());
     recorded[KILLED] = record_killed(dir.path());
-    recorded[OFFICE] = office::record(dir.path());
+    recorded[NOTIFYING] = record_notifying(dir.path());
+    (recorded[OFFICE], recorded[MULTISIG]) = office::record(dir.path());
     let options =
         ["--sort=name", "--owner=0", "--group=0", "--exclude=debug.log", "--exclude=.cookie", "--exclude=LOG*"];
     tar(dir.path(), &[options.as_slice(), &["-czf", &format!("{out}.tar.gz"), "."]].concat());
@@ -146,10 +149,19 @@ fn record_quorum(dir: &Path) -> Value {
     recorded
 }
 
-/// A descriptor with its checksum, as `importdescriptors` takes it.
+fn with_checksum(node: &Daemon, desc: &str) -> String {
+    format!("{desc}#{}", node.call("getdescriptorinfo", json!([desc]))["checksum"].as_str().unwrap())
+}
+
+/// A descriptor as `importdescriptors` takes it.
 fn import_request(node: &Daemon, desc: &str) -> Value {
-    let checksum = node.call("getdescriptorinfo", json!([desc]))["checksum"].clone();
-    json!({"desc": format!("{desc}#{}", checksum.as_str().unwrap()), "timestamp": 0})
+    json!({"desc": with_checksum(node, desc), "timestamp": 0})
+}
+
+/// A master key outside the quorum, and its `[origin]xpub`.
+fn outside_key(seed: u8) -> (Xpriv, String) {
+    let (secp, key) = (Secp256k1::new(), Xpriv::new_master(Network::Regtest, &[seed; 32]).unwrap());
+    (key, format!("[{}]{}", key.fingerprint(&secp), Xpub::from_priv(&secp, &key)))
 }
 
 fn import(wallet: &RpcClient, request: &Value) {
@@ -253,6 +265,18 @@ fn record_killed(dir: &Path) -> Value {
     fs::create_dir(node.net_dir().join("wallets")).unwrap();
     keep(&mut node, &dir.join(KILLED));
     address
+}
+
+/// A node whose `-walletnotify` command outlasts it. Returns the transaction and block of the undelivered notice.
+fn record_notifying(dir: &Path) -> Value {
+    let options = CONF.into_iter().fold(Options::keyless(), Options::conf);
+    let mut node = Daemon::start_new(options.conf("walletnotify=while kill -0 $PPID; do sleep 1; done"));
+    node.call("createwallet", json!({"wallet_name": "w", "disable_private_keys": true, "load_on_startup": true}));
+    import(&node.rpc(), &import_request(&node, &format!("addr({AWAY})")));
+    let block = node.mine(1, AWAY).remove(0);
+    let txid = node.call("listtransactions", json!([]))[0]["txid"].take();
+    keep(&mut node, &dir.join(NOTIFYING));
+    json!({"txid": txid, "blockhash": block})
 }
 
 fn keep(node: &mut Daemon, to: &Path) {

@@ -3,46 +3,58 @@
 use std::fs;
 use std::path::Path;
 
-use bitcoin::bip32::{Xpriv, Xpub};
 use bitcoin::consensus::encode::serialize_hex;
-use bitcoin::secp256k1::Secp256k1;
 use bitcoin::{Address, Amount, Network, OutPoint, ScriptBuf};
 use keyless_tests::fixture::{CONF, LOOSENING_DELAY, SUPPLIER, office_answers, office_dir, office_of, payroll};
 use keyless_tests::wait::{until, until_true};
 use keyless_tests::{Daemon, Options, Quorum, RpcClient};
 use serde_json::{Value, json};
 
-use super::{AWAY, DEADLINE, keep, spend};
+use super::{AWAY, DEADLINE, keep, outside_key, spend, vault};
 
-/// Members 0 to 2 are kept. Member 3 is lost.
-pub fn record(dir: &Path) -> Value {
+/// The seed of the fallback key.
+const HOLDER: u8 = 9;
+/// The delay of the fallback key of `swept`.
+const SWEEP_BLOCKS: u32 = 100;
+
+/// Members 0 to 2 are kept. Member 3 is lost. Returns their answers, and the record of the multisig.
+pub fn record(dir: &Path) -> (Value, Value) {
     let options = CONF.into_iter().fold(Options::keyless(), Options::conf);
     let mut quorum = office_of((0..4).map(|_| Daemon::new(options.clone())).collect()).started();
-    let [payments, retired, frozen, _] =
-        ["payments", "retired", "frozen", "reshared"].map(|name| create(&quorum, name, json!({})));
-    for wallet in [&payments[0], &retired[0], &frozen[0]] {
+    let [payments, retired, frozen, vault, _] =
+        ["payments", "retired", "frozen", "vault", "reshared"].map(|name| create(&quorum, name, json!({})));
+    let swept =
+        create(&quorum, "swept", json!({"fallback": {"keys": [outside_key(HOLDER).1], "blocks": SWEEP_BLOCKS}}));
+    for wallet in [&payments[0], &retired[0], &frozen[0], &vault[0], &swept[0]] {
         mine(&quorum, 3, &wallet.call("getnewaddress", json!([])));
     }
+    let multisig = vault::fund_multisig(&quorum, &vault[0]);
     prune_past_wallet(&quorum);
     lose_deposit(&quorum, &payments[0]);
     move_to_fallback_wallet(&quorum, &retired, dir);
+    sweep_and_suspend(&quorum, &swept);
+    vault::set_policies(&quorum, &vault, &multisig, dir);
     freeze_and_loosen(&quorum, &frozen);
     quorum.members[0].call("createwallet", creation("forced", json!({"members": [quorum.peer_ids[3]]})));
     remove_member(&mut quorum);
     quorum.members[3].stop();
     restore_by_force(&quorum);
     make_requests(&quorum);
+    accept_scan_gap(&quorum);
+    vault::approve_large_payment(&vault[0], &multisig);
 
     // Each member is read alone, as the tests read it.
     quorum.members.truncate(3);
     quorum.members.iter_mut().for_each(Daemon::stop);
+    // The next start leaves the policy unconfirmed.
+    fs::write(quorum.members[1].net_dir().join("wallets/swept/db/ACCEPT_LOSS"), "").unwrap();
     let read = |(number, member): (usize, &mut Daemon)| {
         member.start();
         let answers = office_answers(member);
         keep(member, &dir.join(office_dir(number)));
         answers
     };
-    quorum.members.iter_mut().enumerate().map(read).collect()
+    (quorum.members.iter_mut().enumerate().map(read).collect(), multisig)
 }
 
 fn creation(name: &str, mut terms: Value) -> Value {
@@ -103,8 +115,7 @@ fn lose_deposit(quorum: &Quorum, wallet: &RpcClient) {
 
 /// Retires a wallet for `fallback`, and moves one of its three coins.
 fn move_to_fallback_wallet(quorum: &Quorum, retired: &[RpcClient; 3], dir: &Path) {
-    let key = Xpub::from_priv(&Secp256k1::new(), &Xpriv::new_master(Network::Regtest, &[9; 32]).unwrap());
-    let terms = json!({"keys": [format!("[00000009]{key}")], "threshold": 1, "blocks": 52_560});
+    let terms = json!({"keys": [outside_key(HOLDER).1], "threshold": 1, "blocks": 52_560});
     let successor = create(quorum, "fallback", json!({ "fallback": terms }));
     successor[0].call("exportfallback", json!([]));
     for (member, wallet) in successor.iter().enumerate() {
@@ -115,6 +126,27 @@ fn move_to_fallback_wallet(quorum: &Quorum, retired: &[RpcClient; 3], dir: &Path
     }
     retired[0].call("movecoins", json!({"max_inputs": 1}));
     mine(quorum, 1, &json!(AWAY));
+}
+
+/// The fallback key spends one of three coins, and member 0 suspends member 2.
+fn sweep_and_suspend(quorum: &Quorum, wallets: &[RpcClient; 3]) {
+    let (node, (private, public)) = (&quorum.members[0], outside_key(HOLDER));
+    let signer = |request: &Value| {
+        let desc = request["desc"].as_str().unwrap().split_once('#').unwrap().0;
+        json!({"desc": desc.replace(&public, &private.to_string()), "range": 200})
+    };
+    let export = wallets[0].call("exportfallback", json!([]));
+    let signers: Value = export["descriptors"].as_array().unwrap().iter().map(signer).collect();
+    let coin = wallets[0].call("listunspent", json!([]))[0].take();
+    let input = json!({"txid": coin["txid"], "vout": coin["vout"], "sequence": SWEEP_BLOCKS});
+    let psbt = node.call("createpsbt", json!([[input], {AWAY: 49.999}]));
+    node.call("sendrawtransaction", json!([node.call("descriptorprocesspsbt", json!([psbt, signers]))["hex"]]));
+    mine(quorum, 1, &json!(AWAY));
+    wallets[1].call("setsigningpolicy", json!([{"rules": [{"name": "all", "action": "sign"}]}]));
+    wallets[0].call("suspendcosigner", json!([quorum.peer_ids[2], "stolen laptop"]));
+    until_true("all members warn", DEADLINE, || {
+        wallets.iter().all(|wallet| warns(wallet, "fallback_spent")) && warns(&wallets[1], "member_suspended")
+    });
 }
 
 /// Member 1 freezes the wallet while a looser policy of member 0 waits for its delay.
@@ -151,6 +183,13 @@ fn restore_by_force(quorum: &Quorum) {
     fs::remove_dir_all(node.net_dir().join("wallets/forced")).unwrap();
     let request = json!({"wallet_name": "forced", "backup_file": file, "force": true, "load_on_startup": true});
     node.call("restorewallet", request);
+}
+
+/// Without its lost member, `forced` holds back the cursor of `listsinceblock` until the operator accepts that.
+fn accept_scan_gap(quorum: &Quorum) {
+    let wallet = quorum.wallet(0, "forced");
+    assert_ne!(wallet.call("listsinceblock", json!([]))["lastblock"], quorum.members[0].best());
+    wallet.call("acceptscangap", json!([]));
 }
 
 /// Gives `payments` a request that is rejected, one aborted, one paid and cancelled, and one that waits for member 2.
