@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
+use std::process::Command;
 use std::time::Duration;
 
 use keyless_tests::fixture::SUPPLIER;
@@ -23,6 +24,9 @@ const TYPES: [(&str, &str); 2] = [("bech32", "wpkh("), ("bech32m", "tr(")];
 const ADDRESSES: usize = 25;
 /// An address outside the wallet.
 const NOBODY: &str = "bcrt1qqyqszqgpqyqszqgpqyqszqgpqyqszqgpvxat9t";
+/// The recipient of the payment that is rejected.
+const CONTRACTOR: &str = "bcrt1qw508d6qejxtdg4y5r3zarvary0c5xw7kygt080";
+const REJECTION: &str = "no invoice";
 
 struct Upgrade {
     quorum: Quorum,
@@ -205,11 +209,12 @@ impl Upgrade {
         assert!((0..MEMBERS).all(|m| self.epoch(m) == next));
     }
 
-    /// Waits until every member lists one request, in this state and with this many answers.
-    fn only_request(&self, state: &str, answers: usize) -> Value {
+    /// Waits until every member lists one request beside the `others`, in this state and with this many answers.
+    fn only_request(&self, others: &[&Value], state: &str, answers: usize) -> Value {
         let listed = |m| {
             until(&format!("member {m} lists the request as {state}, with {answers} answers"), DEADLINE, || {
-                let requests = self.wallet(m).call("listpaymentrequests", json!([]));
+                let mut requests = self.wallet(m).call("listpaymentrequests", json!([]));
+                requests.as_array_mut()?.retain(|row| others.iter().all(|other| other["id"] != row["id"]));
                 assert!(requests[1].is_null(), "member {m}: {requests:#}");
                 let request = requests.get(0)?;
                 (request["state"] == state && request["answers"].as_array()?.len() == answers)
@@ -221,17 +226,65 @@ impl Upgrade {
         request
     }
 
+    /// Returns the request as it is shown to the operator of member `m`.
+    fn show(&self, m: usize, request: &Value) -> Value {
+        until(&format!("the operator of member {m} is asked"), DEADLINE, || {
+            let question = self.wallet(m).call("listpendingapprovals", json!([])).get(0)?.clone();
+            (question["id"] == request["id"]).then_some(question)
+        })
+    }
+
     fn approve(&self, m: usize, request: &Value) {
-        until_true(&format!("the operator of member {m} is asked"), DEADLINE, || {
-            self.wallet(m).call("listpendingapprovals", json!([]))[0]["id"] == request["id"]
-        });
+        self.show(m, request);
         self.wallet(m).call("approvesigning", json!([request["id"]]));
     }
 
-    /// Member `m` mines its mempool. Returns the transactions that have paid the supplier, according to the UTXO set.
-    fn supplier_receipts(&self, m: usize) -> Value {
+    fn set_rules(&self, rules: &Value) {
+        for m in 0..MEMBERS {
+            self.wallet(m).call("setsigningpolicy", json!([{"rules": rules}]));
+        }
+    }
+
+    /// Whether the old release remembers a rejection beyond its request, as releases do from 0.3.0.
+    fn remembers_rejections(&self) -> bool {
+        let program = self.quorum.members[0].options.program.as_ref().unwrap();
+        !String::from_utf8_lossy(&Command::new(program).arg("-version").output().unwrap().stdout)
+            .contains("Keyless 0.2.")
+    }
+
+    fn request_contractor_payment(&self, m: usize) {
+        self.wallet(m).call("sendtoaddress", json!({"address": CONTRACTOR, "amount": 3, "wait": false}));
+    }
+
+    /// Returns the wallet's first request, which the operator of `rejecter` has ended.
+    fn reject_payment(&self, coordinator: usize, rejecter: usize) -> Value {
+        self.request_contractor_payment(coordinator);
+        let request = self.only_request(&[], "waiting", 0);
+        self.show(rejecter, &request);
+        self.wallet(rejecter).call("rejectsigning", json!([request["id"], REJECTION]));
+        assert_eq!(self.only_request(&[], "rejected", 1), request);
+        request
+    }
+
+    /// Although every rule would sign it, a repeat of the rejected payment needs an approver who was shown the rejection.
+    fn repeat_rejected_payment(&self, coordinator: usize, approver: usize, ended: &[&Value]) {
+        self.set_rules(&json!([{"name": "all", "action": "sign"}]));
+        self.request_contractor_payment(coordinator);
+        let repeat = self.only_request(ended, "waiting", 0);
+        for m in (0..MEMBERS).filter(|m| *m != coordinator) {
+            assert_eq!(self.show(m, &repeat)["earlier_answers"][0]["reason"], REJECTION, "at member {m}");
+        }
+        assert_eq!(self.receipts(coordinator, CONTRACTOR), json!([]));
+
+        self.approve(approver, &repeat);
+        assert_eq!(self.only_request(ended, "paid", 1), repeat);
+        assert_eq!(self.receipts(coordinator, CONTRACTOR), json!([repeat["txid"]]));
+    }
+
+    /// Member `m` mines its mempool. Returns the transactions that have paid an address, according to the UTXO set.
+    fn receipts(&self, m: usize, address: &str) -> Value {
         self.mine(m, 1, NOBODY);
-        let scan = self.quorum.members[m].call("scantxoutset", json!(["start", [format!("addr({SUPPLIER})")]]));
+        let scan = self.quorum.members[m].call("scantxoutset", json!(["start", [format!("addr({address})")]]));
         scan["unspents"].as_array().unwrap().iter().map(|coin| coin["txid"].clone()).collect()
     }
 
@@ -274,38 +327,46 @@ fn a_quorum_is_upgraded_one_member_at_a_time_and_pays_all_along() {
     upgrade.assert_agreement();
 }
 
-/// A payment needs both other operators. One approves before the first upgrade, and one after the last.
+/// A payment needs both other operators. One approves before the first upgrade, and one after the last. Another payment
+/// was rejected before the first upgrade.
 fn upgrade_while_a_payment_waits(coordinator: usize) {
     let mut upgrade = Upgrade::start();
     let [early, late] = [1, 2].map(|step| (coordinator + step) % MEMBERS);
     let approvers = [early, late].map(|m| upgrade.quorum.peer_ids[m].clone());
-    let policy = json!({"rules": [
-        {"name": "supplier", "action": "sign", "recipients": [SUPPLIER], "approvals": approvers},
-        {"name": "all", "action": "sign"}]});
-    for m in 0..MEMBERS {
-        upgrade.wallet(m).call("setsigningpolicy", json!([policy]));
-    }
+    upgrade.set_rules(&json!([
+        {"name": "supplier", "action": "sign", "recipients": [SUPPLIER, CONTRACTOR], "approvals": approvers},
+        {"name": "all", "action": "sign"}]));
+    let rejected = upgrade.remembers_rejections().then(|| upgrade.reject_payment(coordinator, early));
+    let others = Vec::from_iter(&rejected);
     let payment = |wait: bool| json!({"address": SUPPLIER, "amount": 7, "idempotency_key": "invoice-7", "wait": wait});
     upgrade.wallet(coordinator).call("sendtoaddress", payment(false));
-    let request = upgrade.only_request("waiting", 0);
+    let request = upgrade.only_request(&others, "waiting", 0);
     upgrade.approve(early, &request);
     for m in 0..MEMBERS {
         upgrade.upgrade(m);
         // Another payment goes through, and must leave the waiting one its coin.
         upgrade.wallet(coordinator).call("sendtoaddress", json!([NOBODY, 1]));
-        assert_eq!(upgrade.supplier_receipts(coordinator), json!([]));
-        assert_eq!(upgrade.only_request("waiting", 1), request);
+        assert_eq!(upgrade.receipts(coordinator, SUPPLIER), json!([]));
+        assert_eq!(upgrade.only_request(&others, "waiting", 1), request);
+        if let Some(rejected) = &rejected {
+            assert_eq!(upgrade.only_request(&[&request], "rejected", 1), *rejected);
+            assert_eq!(upgrade.receipts(coordinator, CONTRACTOR), json!([]));
+        }
     }
 
     upgrade.approve(late, &request);
-    assert_eq!(upgrade.only_request("paid", 2), request);
-    assert_eq!(upgrade.supplier_receipts(coordinator), json!([request["txid"]]));
+    assert_eq!(upgrade.only_request(&others, "paid", 2), request);
+    assert_eq!(upgrade.receipts(coordinator, SUPPLIER), json!([request["txid"]]));
     upgrade.quorum.members[coordinator].restart();
     upgrade.settle();
     for m in 0..MEMBERS {
         assert_eq!(upgrade.wallet(m).call("sendtoaddress", payment(true)), request["txid"], "a retry at member {m}");
-        assert_eq!(upgrade.supplier_receipts(m), json!([request["txid"]]));
+        assert_eq!(upgrade.receipts(m, SUPPLIER), json!([request["txid"]]));
         assert_eq!(upgrade.wallet(m).call("listpendingapprovals", json!([])), json!([]));
+    }
+    if let Some(rejected) = &rejected {
+        assert_eq!(upgrade.only_request(&[&request], "rejected", 1), *rejected);
+        upgrade.repeat_rejected_payment(coordinator, late, &[&request, rejected]);
     }
     upgrade.assert_agreement();
 }
