@@ -6,12 +6,14 @@
 //! | `miner` | mining through Core's handlers |
 //! | `faucet` | payments from the rewards of the blocks that `miner` mines |
 //! | `dev_wallet` | the funded wallet of `-dev` |
+//! | [`relay`] | calls that wait for the relay between nodes |
 //! | `schedule` | the background tasks of `-automine` and `-blockinterval` |
 
 mod dev_wallet;
 mod faucet;
 mod miner;
 pub mod options;
+pub mod relay;
 mod schedule;
 
 use std::sync::Arc;

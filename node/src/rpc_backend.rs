@@ -19,7 +19,8 @@ use keyless_rpc::backend::{Control, KernelRpc, ZmqNotification};
 use crate::metrics::metrics;
 use crate::publisher::Publisher;
 use crate::publisher::options::Wanted;
-use crate::regtest::Regtest;
+use crate::regtest::{Regtest, relay};
+use crate::rpc_backend::network::NetworkBackend;
 use keyless_wallet::WalletManager;
 
 /// Core's RPC table.
@@ -27,12 +28,19 @@ use keyless_wallet::WalletManager;
 pub struct KernelBackend {
     kernel: Kernel,
     regtest: Arc<Regtest>,
+    /// `None` on other chains.
+    regtest_network: Option<Arc<NetworkBackend>>,
     wallets: Option<Arc<WalletManager>>,
 }
 
 impl KernelBackend {
-    pub fn new(kernel: Kernel, regtest: Arc<Regtest>, wallets: Option<Arc<WalletManager>>) -> Self {
-        Self { kernel, regtest, wallets }
+    pub fn new(
+        kernel: Kernel,
+        regtest: Arc<Regtest>,
+        regtest_network: Option<Arc<NetworkBackend>>,
+        wallets: Option<Arc<WalletManager>>,
+    ) -> Self {
+        Self { kernel, regtest, regtest_network, wallets }
     }
 }
 
@@ -43,7 +51,11 @@ impl KernelRpc for KernelBackend {
             tokio::runtime::Handle::current().block_on(wallets.prepare_pruning());
         }
         let call = RpcCall { method, params: params_json, uri, user, peer: "", v2: true };
-        self.kernel.rpc(call).map_err(|failure| RpcError { code: failure.code, message: failure.message })
+        let result = match self.regtest_network.as_ref().and_then(|network| network.handle()) {
+            Some(network) => relay::in_step_with_peers(network, &self.kernel, method, || self.kernel.rpc(call)),
+            None => self.kernel.rpc(call),
+        };
+        result.map_err(|failure| RpcError { code: failure.code, message: failure.message })
     }
 
     fn help(&self, method: &str) -> Option<String> {

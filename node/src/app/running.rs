@@ -231,8 +231,14 @@ impl Node {
     }
 
     fn services(&self, args: &Args) -> Arc<Services> {
+        let regtest_network = (args.chain() == bitcoin::Network::Regtest).then(|| self.network_backend.clone());
         Arc::new(Services {
-            kernel: Arc::new(KernelBackend::new(self.kernel.clone(), self.regtest.clone(), self.wallets.clone())),
+            kernel: Arc::new(KernelBackend::new(
+                self.kernel.clone(),
+                self.regtest.clone(),
+                regtest_network,
+                self.wallets.clone(),
+            )),
             network: self.network_backend.clone(),
             control: Arc::new(Process::new(
                 self.kernel.clone(),

@@ -44,6 +44,11 @@ impl NetworkBackend {
         let _ = self.handle.set(handle);
     }
 
+    /// `None` until the network is up.
+    pub fn handle(&self) -> Option<&Handle> {
+        self.handle.get()
+    }
+
     /// Runs `ask` where blocking is allowed.
     async fn with<T: Send + 'static>(&self, ask: impl FnOnce(Handle) -> T + Send + 'static) -> Result<T, RpcError> {
         let handle = self.handle.get().cloned().ok_or_else(disabled)?;

@@ -16,6 +16,9 @@ pub enum Whom {
     Subnet(Subnet),
 }
 
+/// No caller waits longer for a pause in the relay, however busy the node is.
+pub(super) const MAX_RELAY_WAIT: Duration = Duration::from_millis(250);
+
 pub(super) type Reply<T> = SyncSender<T>;
 
 /// What callers ask of the owner.
@@ -38,6 +41,7 @@ pub(crate) enum Command {
     SendRaw { id: PeerId, command: String, payload: Vec<u8>, reply: Reply<bool> },
     FetchBlock { id: PeerId, hash: bitcoin::BlockHash, reply: Reply<Result<(), FetchError>> },
     Advance(Duration),
+    AwaitRelayPause(Reply<()>),
 }
 
 /// Why `getblockfrompeer` cannot ask. Texts are Core's.

@@ -4,13 +4,14 @@
 //! threads. [`Handle::notify`] never blocks and may be called anywhere. A stopped network answers with nothing.
 
 use std::net::SocketAddr;
+use std::sync::atomic::Ordering;
 use std::sync::mpsc::sync_channel;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 use super::chain::ChainEvent;
-use super::command::{Command, Reply};
+use super::command::{Command, MAX_RELAY_WAIT, Reply};
 pub use super::command::{FetchError, Whom};
 pub use super::connection::{ConnectionType, PeerId};
 use super::inbox::Inbox;
@@ -54,8 +55,12 @@ impl Handle {
     }
 
     fn ask<T>(&self, make: impl FnOnce(Reply<T>) -> Command) -> Option<T> {
+        self.ask_within(ANSWER_DEADLINE, make)
+    }
+
+    fn ask_within<T>(&self, deadline: Duration, make: impl FnOnce(Reply<T>) -> Command) -> Option<T> {
         let (reply, answer) = sync_channel(1);
-        self.inbox.command(make(reply)).then(|| answer.recv_timeout(ANSWER_DEADLINE).ok()).flatten()
+        self.inbox.command(make(reply)).then(|| answer.recv_timeout(deadline).ok()).flatten()
     }
 
     /// Tells the network what happened in the node. Never blocks.
@@ -151,6 +156,17 @@ impl Handle {
     /// `mockscheduler`: what is done every few minutes (announcing own transactions again) comes nearer by this much.
     pub fn advance_schedule(&self, by: Duration) {
         self.inbox.command(Command::Advance(by));
+    }
+
+    /// Whether any peer is connected. Never blocks.
+    pub fn has_peers(&self) -> bool {
+        self.inbox.has_peers.load(Ordering::Acquire)
+    }
+
+    /// Returns once the blocks and transactions that are being exchanged with peers have been processed, as far as a few
+    /// milliseconds of silence show that. Gives up after a quarter of a second.
+    pub fn await_relay_pause(&self) {
+        self.ask_within(MAX_RELAY_WAIT, Command::AwaitRelayPause);
     }
 
     /// Addresses of the open listening sockets, with the ports the system chose.

@@ -4,6 +4,7 @@
 //! replace each other, and of transactions the oldest are forgotten (they stay in the mempool).
 
 use std::collections::VecDeque;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Mutex, PoisonError};
 
 use tokio::sync::Notify;
@@ -27,6 +28,8 @@ struct Waiting {
 pub(crate) struct Inbox {
     waiting: Mutex<Waiting>,
     pub(crate) wake: Notify,
+    /// Set by the owner, so that callers need not ask it.
+    pub(crate) has_peers: AtomicBool,
 }
 
 impl Inbox {

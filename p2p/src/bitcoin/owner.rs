@@ -22,6 +22,7 @@ mod hidden;
 mod inventory;
 mod light;
 mod private;
+mod relay_pause;
 mod report;
 mod seeding;
 mod service;
@@ -32,6 +33,7 @@ mod work;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use bitcoin::BlockHash;
@@ -54,6 +56,7 @@ use super::peer::{Peer, Transport};
 use super::socket::{Incoming, SocketEvent};
 use super::transport::Opening;
 use dials::Dials;
+use relay_pause::{RelayPause, is_relay};
 
 /// Socket events waiting for the owner. Messages are not among them: each peer has its own queue.
 pub(super) const MAX_SOCKET_EVENTS: usize = 4_096;
@@ -134,6 +137,7 @@ pub(super) struct Owner {
     received_total: u64,
     sent_total: u64,
     uploads: report::Uploads,
+    relay_pause: RelayPause,
     last_tick: Instant,
     last_sweep: Instant,
 }
@@ -191,6 +195,7 @@ impl Owner {
             received_total: 0,
             sent_total: 0,
             uploads: report::Uploads::default(),
+            relay_pause: RelayPause::default(),
             last_tick: started,
             last_sweep: started,
         }
@@ -202,7 +207,9 @@ impl Owner {
         self.take_anchors();
         while !self.inbox.is_stopping() {
             let idle = self.due.is_empty() && self.departed.is_empty() && self.inbox.is_empty();
-            let first = if idle { runtime.block_on(self.wait()) } else { None };
+            let has_no_work = idle && self.events.is_empty();
+            let pause_ends = self.relay_pause.release(Instant::now(), has_no_work, self.downloads.total() > 0);
+            let first = if idle { runtime.block_on(self.wait(pause_ends)) } else { None };
             self.work(first);
         }
         self.keep_anchors();
@@ -211,14 +218,15 @@ impl Owner {
     }
 
     /// The next socket event, or nothing when something else is to be done.
-    async fn wait(&mut self) -> Option<SocketEvent> {
+    async fn wait(&mut self, at_most_until: Option<Instant>) -> Option<SocketEvent> {
         let inbox = Arc::clone(&self.inbox);
         let until_tick = TICK.saturating_sub(self.last_tick.elapsed());
+        let left = at_most_until.map_or(TICK, |until| until.saturating_duration_since(Instant::now()));
         tokio::select! {
             biased;
             () = inbox.wake.notified() => None,
             event = self.events.recv() => event,
-            () = tokio::time::sleep(until_tick) => None,
+            () = tokio::time::sleep(until_tick.min(left)) => None,
         }
     }
 
@@ -234,9 +242,14 @@ impl Owner {
             let Some(event) = next.take().or_else(|| self.events.try_recv().ok()) else { break };
             self.socket_event(event);
         }
+        let mut has_broadcast = false;
         for _ in 0..EVENT_BATCH {
             let Some(event) = self.inbox.take_event() else { break };
+            has_broadcast |= matches!(event, ChainEvent::Broadcast { .. });
             self.chain_event(event);
+        }
+        if has_broadcast {
+            self.announce_to_trusted();
         }
         self.departed_turn();
         self.round();
@@ -246,6 +259,7 @@ impl Owner {
         if self.told_peers != self.peers.len() {
             self.told_peers = self.peers.len();
             self.chain.peers_connected(self.told_peers);
+            self.inbox.has_peers.store(self.told_peers > 0, Ordering::Release);
         }
     }
 
@@ -338,7 +352,15 @@ impl Owner {
             "received: {} ({} bytes) peer={}",
             super::wire::sanitize(frame.command.as_bytes()), frame.payload.len(), peer.id
         );
-        match self.dispatch(peer, &frame.command, &frame.payload) {
+        let is_relay = is_relay(&frame.command);
+        if is_relay {
+            self.relay_pause.note_arrived();
+        }
+        let outcome = self.dispatch(peer, &frame.command, &frame.payload);
+        if is_relay {
+            self.relay_pause.note_processed(Instant::now());
+        }
+        match outcome {
             Err(Halt::Malformed(reason)) => {
                 tracing::debug!(
                     target: "net",
@@ -396,6 +418,9 @@ impl Owner {
             return;
         }
         self.capture.message(peer.address, command, &payload, false, self.chain.now());
+        if is_relay(command) {
+            self.relay_pause.note_sent(command, Instant::now());
+        }
         peer.send(command, payload);
     }
 

@@ -134,6 +134,15 @@ impl Owner {
         }
     }
 
+    /// Peers with `noban` hear of transactions without a random delay, so they need not wait for the next tick either.
+    pub(super) fn announce_to_trusted(&mut self) {
+        let trusted: Vec<_> =
+            self.peers.values().filter(|peer| peer.has(Permissions::NO_BAN)).map(|peer| peer.id).collect();
+        for id in trusted {
+            self.with_peer(id, |owner, peer| owner.service(peer));
+        }
+    }
+
     fn announce_transactions(&mut self, peer: &mut Peer, items: &mut Vec<Inventory>) {
         let Some(mut txs) = peer.txs.take() else { return };
         let fee_filter = txs.fee_filter;

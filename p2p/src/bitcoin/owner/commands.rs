@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::mpsc::SyncSender;
+use std::time::Instant;
 
 use super::Owner;
 use crate::bitcoin::command::{Command, Whom};
@@ -47,6 +48,7 @@ impl Owner {
                 answer(&reply, self.fetch_block(id, hash));
             }
             Command::Advance(by) => self.advance(by),
+            Command::AwaitRelayPause(reply) => self.relay_pause.add(reply, Instant::now()),
         }
     }
 

@@ -1,0 +1,24 @@
+//! Lets a test see on one regtest node what it has just done on another.
+//!
+//! A test that mines or pays, and then compares its nodes, would otherwise race the relay, and sleep whenever it loses.
+
+use keyless_kernel::Kernel;
+use keyless_p2p::bitcoin::handle::Handle;
+
+/// The methods by which tests compare nodes.
+const COMPARING: [&str; 5] =
+    ["getbestblockhash", "getblockchaininfo", "getblockcount", "getmempoolinfo", "getrawmempool"];
+const MINING: [&str; 3] = ["generateblock", "generatetoaddress", "generatetodescriptor"];
+
+/// Runs a call of Core's. One that compares first takes in what peers are sending, and one that mines then hands its blocks on.
+pub fn in_step_with_peers<T>(network: &Handle, kernel: &Kernel, method: &str, call: impl FnOnce() -> T) -> T {
+    if COMPARING.contains(&method) && network.has_peers() {
+        network.await_relay_pause();
+    }
+    let result = call();
+    // The network hears of a new tip through Core's queue of notifications.
+    if MINING.contains(&method) && network.has_peers() && kernel.sync_notifications().is_ok() {
+        network.await_relay_pause();
+    }
+    result
+}
