@@ -18,6 +18,7 @@ use bitcoin::hashes::{Hash, sha256};
 use keyless_cosigner::env::{Instant, sleep};
 use keyless_cosigner::error::state::StateError;
 use keyless_cosigner::share::directory;
+use keyless_cosigner::wire::Blob;
 use keyless_durable as durable;
 use serde::{Deserialize, Serialize};
 use tss_wallet::format::{Format, NewerFormat};
@@ -77,7 +78,7 @@ pub enum ArchiveError {
 }
 
 /// Key and value.
-type Row = (Vec<u8>, Vec<u8>);
+type Row = (Blob, Blob);
 
 /// The contents of one co-signer's directory.
 #[derive(Serialize, Deserialize)]
@@ -99,7 +100,7 @@ impl Archive {
     fn version(&self) -> u32 {
         let families = self.parts.iter().flat_map(|part| &part.rows);
         let shares = families.filter(|(number, _)| Family::ALL.get(usize::from(*number)) == Some(&Family::Share));
-        if shares.flat_map(|(_, rows)| rows).any(|(key, _)| key == FALLBACK_KEY) { 2 } else { 1 }
+        if shares.flat_map(|(_, rows)| rows).any(|(key, _)| key.0 == FALLBACK_KEY) { 2 } else { 1 }
     }
 
     fn is_self_contained(&self) -> bool {
@@ -127,7 +128,7 @@ impl Part {
     pub(crate) fn remove(&mut self, family: Family, matches: impl Fn(&[u8]) -> bool) {
         let number = Family::ALL.iter().position(|other| *other == family);
         for (_, rows) in self.rows.iter_mut().filter(|(other, _)| Some(usize::from(*other)) == number) {
-            rows.retain(|(key, _)| !matches(key));
+            rows.retain(|(key, _)| !matches(&key.0));
         }
     }
 
@@ -136,8 +137,8 @@ impl Part {
         let number = Family::ALL.iter().position(|other| *other == family);
         let rows = self.rows.iter_mut().find(|(other, _)| Some(usize::from(*other)) == number);
         if let Some((_, rows)) = rows {
-            rows.retain(|(other, _)| *other != key);
-            rows.push((key, value));
+            rows.retain(|(other, _)| other.0 != key);
+            rows.push((Blob(key), Blob(value)));
         }
     }
 }
@@ -156,8 +157,13 @@ pub(crate) fn read_part(dir: &Path, name: &str, db: &WalletDb) -> Result<Part, A
         }
     }
     let families = (0_u8..).zip(Family::ALL);
-    let rows = families.map(|(number, family)| Ok((number, db.rows(family)?))).collect::<Result<_, ArchiveError>>()?;
+    let rows =
+        families.map(|(number, family)| Ok((number, blobs(db.rows(family)?)))).collect::<Result<_, ArchiveError>>()?;
     Ok(Part { dir: name.to_owned(), files, rows })
+}
+
+fn blobs(rows: Vec<(Vec<u8>, Vec<u8>)>) -> Vec<Row> {
+    rows.into_iter().map(|(key, value)| (Blob(key), Blob(value))).collect()
 }
 
 /// Serializes a backup file.
@@ -189,7 +195,7 @@ fn read(file: &Path) -> Result<Archive, ArchiveError> {
     // Before any row is written: a newer database may have rows and families that this release does not know.
     for (number, rows) in archive.parts.iter().flat_map(|part| &part.rows) {
         if let Some(family) = Family::ALL.get(usize::from(*number)) {
-            rows.iter().try_for_each(|(key, value)| check_row_format(*family, key, value))?;
+            rows.iter().try_for_each(|(key, value)| check_row_format(*family, &key.0, &value.0))?;
         }
     }
     // The checksum does not cover the tag.
@@ -307,7 +313,7 @@ fn write_part(part: &Part, wallet_dir: &Path) -> Result<Arc<WalletDb>, ArchiveEr
     for (number, rows) in &part.rows {
         let family = Family::ALL.get(usize::from(*number)).ok_or(ArchiveError::Damaged)?;
         for (key, value) in rows {
-            batch.put(*family, key.as_slice(), value.as_slice());
+            batch.put(*family, key.0.as_slice(), value.0.as_slice());
         }
     }
     db.write(&batch, Sync::Yes)?;
@@ -390,8 +396,8 @@ mod tests {
     use super::*;
 
     fn part(format_tag: &str) -> Part {
-        let rows =
-            vec![(0, vec![(b"format".to_vec(), format_tag.as_bytes().to_vec())]), (8, vec![(vec![1], vec![2, 3])])];
+        let format = blobs(vec![(b"format".to_vec(), format_tag.as_bytes().to_vec())]);
+        let rows = vec![(0, format), (8, blobs(vec![(vec![1], vec![2, 3])]))];
         Part { dir: "cosigner-2".to_owned(), files: vec![(SEAL_KEY.to_owned(), vec![4, 5])], rows }
     }
 
@@ -418,7 +424,7 @@ mod tests {
     #[test]
     fn a_wallet_with_a_fallback_has_the_second_tag() {
         let mut part = part("keyless-wallet-6");
-        part.rows.push((1, vec![(b"active/fallback".to_vec(), vec![9])]));
+        part.rows.push((1, blobs(vec![(b"active/fallback".to_vec(), vec![9])])));
         let mut bytes = encode(vec![part]).unwrap();
         assert!(bytes.starts_with(b"KLBACK02"));
         assert_eq!(encode(read_bytes(&bytes).unwrap().parts).unwrap(), bytes);

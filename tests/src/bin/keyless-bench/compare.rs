@@ -20,8 +20,8 @@ use crate::live::{COINS, Live, foreign, type_name};
 use crate::stats::ms;
 use crate::{SCHEMES, cpu};
 
-const ROWS: [&str; 8] =
-    ["create", "create-embedded", "refresh", "create-8-of-15", "sign-100", "sign-140", "sign-1400", "send"];
+const ROWS: [&str; 9] =
+    ["create", "create-embedded", "refresh", "create-8-of-15", "sign-100", "sign-140", "sign-1400", "send", "backup"];
 const CEREMONY_RUNS: usize = 7;
 const SEND_RUNS: usize = 41;
 /// Runs of the rows that take seconds.
@@ -30,6 +30,10 @@ const SIGNING_RUNS: usize = 7;
 /// The two sizes whose times per input are compared.
 const FEW_INPUTS: usize = 140;
 const MANY_INPUTS: usize = 1_400;
+/// The wallet that is backed up has so many deposits of so many coins, each coin on an address of its own.
+const DEPOSITS: usize = 10;
+const COINS_PER_DEPOSIT: usize = 1_000;
+const BACKUP_RUNS: usize = 11;
 const PAYMENT: &str = "0.001";
 
 /// The rows and address types to measure.
@@ -132,6 +136,9 @@ pub fn run(selection: &Selection, programs: &Programs, bitcoind: &Bitcoind) -> b
         let aim = Aim::Time(Duration::from_secs(4));
         bench.create("createwallet, 8-of-15", |options| quorum(options, 8, 15), LONG_RUNS, aim);
     }
+    if selection.has("backup") {
+        bench.backup();
+    }
     let growth: Vec<String> = selection.types.iter().filter_map(|kind| bench.spend(selection, *kind)).collect();
     growth.iter().for_each(|line| println!("\n{line}"));
     bench.report.finish()
@@ -200,12 +207,27 @@ impl Bench<'_> {
         self.row("refreshshares, 2-of-3, beside createwallet", &sides, CEREMONY_RUNS, Aim::Ratio(1.0), measure);
     }
 
+    fn backup(&mut self) {
+        let sides = self.funded(AddressType::Bech32);
+        prepare(&sides, |side| {
+            for _ in 0..DEPOSITS {
+                side.add_locked_coins(AddressType::Bech32, COINS_PER_DEPOSIT);
+            }
+            side.call("lockunspent", json!([true]));
+        });
+        let operation = format!("backupwallet, {} coins", DEPOSITS * COINS_PER_DEPOSIT);
+        self.row(&operation, &sides, BACKUP_RUNS, Aim::Ratio(1.0), |at, run| {
+            let file = sides[at].nodes[0].datadir().join(format!("backup{run}"));
+            sides[at].measured("backupwallet", &json!([file])).1
+        });
+    }
+
     /// The selected rows that spend coins of one type. Returns a line on how the time grows, if both sizes were signed.
     fn spend(&mut self, selection: &Selection, kind: AddressType) -> Option<String> {
         let (sign_aim, send_aim) = match kind {
             AddressType::Bech32m => (1.0, 1.4),
-            _ if cpu::has_sha_instructions() => (4.0, 0.8),
-            _ => (7.0, 0.8),
+            _ if cpu::has_sha_instructions() => (3.0, 0.8),
+            _ => (5.0, 0.8),
         };
         let mut few = None;
         if ["sign-100", "sign-140", "send"].into_iter().any(|row| selection.has(row)) {

@@ -53,7 +53,7 @@ const USAGE: &str = "usage: keyless-bench signing [--short] [2-of-3] [3-of-5]\n 
                      keyless-bench payments [COUNT] [bech32|bech32m]\n       \
                      keyless-bench scale [--embedded] [--keep DIR] [--grow] [transactions] [addresses] [coins] [SIZE...]\n       \
                      keyless-bench compare [create] [create-embedded] [refresh] [create-8-of-15] [sign-100] [sign-140] \
-                     [sign-1400] [send] [bech32] [bech32m]";
+                     [sign-1400] [send] [backup] [bech32] [bech32m]";
 const HUNDRED: u32 = 100;
 /// Per cent that a policy may cost, with no operator asked.
 const MAX_GROWTH: f64 = 10.0;

@@ -136,6 +136,18 @@ impl Side {
         self.pay_new_addresses(kind, coins, COIN);
     }
 
+    /// Adds small coins, and locks them so that the next funding does not spend them.
+    pub fn add_locked_coins(&self, kind: AddressType, count: usize) -> Vec<Value> {
+        let txid = self.pay_new_addresses(kind, count, INPUT);
+        let found = self.call("gettransaction", json!([txid]));
+        let funding: Transaction = deserialize_hex(found["hex"].as_str().expect("hex")).expect("a transaction");
+        let coins = funding.output.iter().enumerate().filter(|(_, output)| output.value == INPUT);
+        let outpoints: Vec<Value> = coins.map(|(vout, _)| json!({"txid": txid, "vout": vout})).collect();
+        assert_eq!(outpoints.len(), count, "a coin for each address");
+        self.call("lockunspent", json!([false, outpoints]));
+        outpoints
+    }
+
     /// Pays so many new addresses of the wallet in one confirmed transaction, and returns its txid.
     fn pay_new_addresses(&self, kind: AddressType, count: usize, each: Amount) -> Value {
         let addresses = self.batch("getnewaddress", (0..count).map(|_| json!(["", type_name(kind)])));
@@ -151,14 +163,7 @@ impl Side {
         let amount = (INPUT - FEE_PER_INPUT) * u64::try_from(inputs).expect("a count of inputs fits");
         let mut unsigned = Vec::new();
         for _ in 0..transactions {
-            let txid = self.pay_new_addresses(kind, inputs, INPUT);
-            let found = self.call("gettransaction", json!([txid]));
-            let funding: Transaction = deserialize_hex(found["hex"].as_str().expect("hex")).expect("a transaction");
-            let coins = funding.output.iter().enumerate().filter(|(_, output)| output.value == INPUT);
-            let outpoints: Vec<Value> = coins.map(|(vout, _)| json!({"txid": txid, "vout": vout})).collect();
-            assert_eq!(outpoints.len(), inputs, "a coin for each input");
-            // The next funding must not spend these coins.
-            self.call("lockunspent", json!([false, outpoints]));
+            let outpoints = self.add_locked_coins(kind, inputs);
             unsigned.push(self.call("createrawtransaction", json!([outpoints, [{foreign(kind): btc(amount)}]])));
         }
         self.call("lockunspent", json!([true]));
