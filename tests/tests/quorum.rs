@@ -43,6 +43,8 @@ mod syncs;
 mod tls;
 #[path = "quorum/treasury.rs"]
 mod treasury;
+#[path = "quorum/unsynced.rs"]
+mod unsynced;
 #[path = "quorum/webhooks.rs"]
 mod webhooks;
 

@@ -96,9 +96,17 @@ fn eventually<T, E: std::fmt::Display>(what: &str, mut attempt: impl FnMut() -> 
 
 /// Has a process killed as a thread of it makes a system call for the `nth` time.
 fn kill_at(pid: u32, call: &str, nth: u32) -> Child {
+    attach_strace(
+        pid,
+        &["-o", "/dev/null", &format!("--trace={call}"), &format!("--inject={call}:signal=KILL:when={nth}")],
+    )
+}
+
+/// Returns once strace follows all threads of the process.
+pub(super) fn attach_strace(pid: u32, options: &[&str]) -> Child {
     let mut strace = Command::new("strace")
-        .args(["-f", "-o", "/dev/null", "-p", &pid.to_string()])
-        .args([format!("--trace={call}"), format!("--inject={call}:signal=KILL:when={nth}")])
+        .args(["-f", "-p", &pid.to_string()])
+        .args(options)
         .stderr(Stdio::piped())
         .spawn()
         .expect("strace is installed: contrib/install-deps --tests");

@@ -1,0 +1,47 @@
+//! `-unsafesqlitesync`, as strace sees it.
+
+use std::fs;
+
+use keyless_tests::quorum::Discovery;
+use keyless_tests::{Daemon, Options, Quorum};
+use serde_json::json;
+
+use super::syncs::attach_strace;
+
+const OPTION: &str = "unsafesqlitesync=1";
+
+/// How often the node syncs a file of the wallet `w` from now until it has done the work and is killed.
+fn count_syncs(node: &mut Daemon, work: impl FnOnce(&Daemon)) -> usize {
+    let trace = node.datadir().join("trace");
+    let mut strace = attach_strace(node.pid(), &["-y", "--trace=fsync,fdatasync", "-o", trace.to_str().unwrap()]);
+    work(node);
+    node.kill9();
+    strace.wait().unwrap();
+    fs::read_to_string(trace).unwrap().lines().filter(|line| line.contains("/w/")).count()
+}
+
+#[test]
+#[cfg_attr(lacks = "strace_attach", ignore = "needs strace and permission to attach")]
+fn an_embedded_wallet_is_not_synced_if_asked_and_still_outlasts_its_process() {
+    for is_asked in [true, false] {
+        let mut node = Daemon::start_new(if is_asked { Options::keyless().conf(OPTION) } else { Options::keyless() });
+        let syncs = count_syncs(&mut node, |node| {
+            node.call("createwallet", json!({"wallet_name": "w", "load_on_startup": true}));
+            node.call("unloadwallet", json!(["w"]));
+            node.call("loadwallet", json!(["w"]));
+            node.call("getnewaddress", json!(["last"]));
+        });
+        assert_eq!(syncs == 0, is_asked, "{syncs} syncs");
+        node.start();
+        assert_eq!(node.call("listlabels", json!([])), json!(["last"]));
+    }
+}
+
+#[test]
+#[cfg_attr(lacks = "strace_attach", ignore = "needs strace and permission to attach")]
+fn a_member_syncs_its_share_all_the_same() {
+    let mut quorum = Quorum::configured(2, 3, Discovery::Static).conf(OPTION).started();
+    quorum.create_wallet("w");
+    let syncs = count_syncs(&mut quorum.members[0], |node| drop(node.call("refreshshares", json!([]))));
+    assert!(syncs > 0);
+}
