@@ -32,6 +32,7 @@ use thiserror::Error;
 pub use damage::DAMAGE_REMEDY;
 pub use failure::{WriteFailure, reports_full_disk};
 pub use fallback::FALLBACK_KEY;
+pub use lock::is_open_here;
 pub use recovery::{LOSS_ACCEPTED_KEY, is_in_use};
 pub use schema::check_row_format;
 pub use shares::{Ban, ShareStore, ShareStoreError};

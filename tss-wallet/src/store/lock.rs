@@ -33,6 +33,13 @@ impl ProcessLock {
     }
 }
 
+/// Whether this process has the database in a directory open.
+#[must_use]
+pub fn is_open_here(dir: &Path) -> bool {
+    let is_listed = |id| OPEN.lock().unwrap_or_else(PoisonError::into_inner).contains(&id);
+    dir.metadata().is_ok_and(|metadata| is_listed((metadata.dev(), metadata.ino())))
+}
+
 impl Drop for ProcessLock {
     fn drop(&mut self) {
         OPEN.lock().unwrap_or_else(PoisonError::into_inner).remove(&self.0);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 use tss_wallet::WalletDb;
-use tss_wallet::store::StoreError;
+use tss_wallet::store::{StoreError, is_open_here};
 
 const IN_USE_POLL: Duration = Duration::from_millis(10);
 
@@ -50,12 +50,16 @@ impl Store for Preopened {
     }
 }
 
-/// Opens a database, waiting up to `timeout` for its last user in this process to close it.
+/// Opens a database, waiting up to `timeout` for its last user in this process to close it. Another process is not waited for.
 pub async fn open_when_free(store: &dyn Store, path: &Path, timeout: Duration) -> Result<Arc<WalletDb>, StoreError> {
     let deadline = Instant::now() + timeout;
     loop {
+        // The user may let go, or come, while the attempt runs.
+        let was_open_here = is_open_here(path);
         match store.open(path) {
-            Err(StoreError::InUse(_)) if Instant::now() < deadline => sleep(IN_USE_POLL).await,
+            Err(StoreError::InUse(_)) if (was_open_here || is_open_here(path)) && Instant::now() < deadline => {
+                sleep(IN_USE_POLL).await;
+            }
             opened => return opened,
         }
     }
