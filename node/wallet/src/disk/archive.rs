@@ -169,8 +169,14 @@ fn blobs(rows: Vec<(Vec<u8>, Vec<u8>)>) -> Vec<Row> {
 /// Serializes a backup file.
 pub(crate) fn encode(parts: Vec<Part>) -> Result<Vec<u8>, ArchiveError> {
     let archive = Archive { parts };
-    let body = postcard::to_allocvec(&archive).map_err(|_| ArchiveError::Damaged)?;
-    Ok([FORMAT.tag_of(archive.version()).as_bytes(), sha256::Hash::hash(&body).as_byte_array(), &body].concat())
+    let tag = FORMAT.tag_of(archive.version());
+    let body_bytes = postcard::experimental::serialized_size(&archive).map_err(|_| ArchiveError::Damaged)?;
+    // One allocation, since growing a buffer of megabytes copies and wipes it each time.
+    let mut bytes = vec![0; tag.len() + sha256::Hash::LEN + body_bytes];
+    let (header, body) = bytes.split_at_mut(tag.len() + sha256::Hash::LEN);
+    postcard::to_slice(&archive, body).map_err(|_| ArchiveError::Damaged)?;
+    header.copy_from_slice(&[tag.as_bytes(), sha256::Hash::hash(body).as_byte_array()].concat());
+    Ok(bytes)
 }
 
 /// A file's version, and what follows its tag.
