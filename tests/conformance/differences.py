@@ -130,6 +130,10 @@ def keeps_keypool_full(it):
     return 0 < it.ours - it.core <= 4
 
 
+def refills_when_half_empty(it):
+    return has_quorum_keys(it) and it.core <= 2 * it.ours < 2 * it.core
+
+
 def stays_blank(it):
     return it.call.wallet != "main" and (it.has("False", "True") or (it.core, it.ours) == ([], ["blank"]))
 
@@ -262,6 +266,7 @@ DIFFERENCES = [
         lambda it: is_restored_quorum(it) and it.ours > it.core,
     ),
     Difference("leased from the quorum", "getwalletinfo", r"result\.keypoolsize", is_restored_quorum),
+    Difference("once half of them are used", "getwalletinfo", r"result\.keypoolsize", refills_when_half_empty),
     Difference("Keep version 3", "|".join(BUMPING), r"tx\.version", bumps_version_3),
     Difference(
         "Refuse a payment that any of the wallet's has replaced in the mempool",

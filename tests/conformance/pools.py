@@ -283,7 +283,7 @@ class Pools:
         return with_checksum(scene.core, descriptor)
 
     def of_range(self, _):
-        # Core also finds the coins below a range's start, so the wallets would differ for the rest of the scene.
+        # Until a reload, Core also finds the coins below a range's start, so the wallets would differ for the rest of the scene.
         return self.pick([5, 30, [0, 10], [0 if self.is_paid else 2, 40], [5, 2]])
 
     def of_backup_file(self, _):
