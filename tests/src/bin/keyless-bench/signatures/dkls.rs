@@ -22,6 +22,7 @@ macro_rules! carried {
 }
 
 impl Signers {
+    #[allow(clippy::disallowed_methods, reason = "the key signs nothing but the benchmark's random messages")]
     pub fn new(threshold: u8, count: u8) -> Self {
         let parameters = Parameters::new(threshold, count).expect("a valid quorum");
         let key = Scalar::from(random::<u128>() | 1);

@@ -18,6 +18,7 @@ pub struct Signers {
 }
 
 impl Signers {
+    #[allow(clippy::disallowed_methods, reason = "the key signs nothing but the benchmark's random messages")]
     pub fn new(threshold: u8, count: u8) -> Self {
         let dealt = generate_with_dealer(count.into(), threshold.into(), IdentifierList::Default, thread_rng());
         let (shares, public) = dealt.expect("a valid quorum");
