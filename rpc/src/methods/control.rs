@@ -99,7 +99,8 @@ async fn help(ctx: Ctx, args: Args) -> RpcResult {
         let kernel = ctx.services.kernel.help("").unwrap_or_default();
         return Ok(overview(&kernel, wallets).into());
     }
-    let row = methods::declarations(wallets).find(|declared| declared.method.name == command);
+    // `generate` only says what has replaced it, and Core's tests compare that text with its help.
+    let row = methods::declarations(wallets).find(|declared| declared.method.name == command && command != "generate");
     let text = match row {
         Some(declared @ Declaration { method, .. }) => {
             format!("{}\n\n{}", help_of(method, &*ctx.services.kernel).trim_end_matches('\n'), render::ending(declared))

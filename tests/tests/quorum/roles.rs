@@ -66,6 +66,7 @@ fn check_every_method(node: &Daemon) {
         let help = node.call("help", json!([method]));
         assert!(help.as_str().unwrap().contains(&format!("\nRole (-rpcrole): {least}")), "{help}");
     }
+    assert_eq!(node.call("help", json!(["generate"])), node.rpc().fail("generate", json!([])).message);
     for method in &viewer {
         assert!(words(READING).iter().any(|start| method.starts_with(start)), "a viewer may call {method}");
     }
