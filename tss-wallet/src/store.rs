@@ -2,8 +2,8 @@
 //!
 //! Owns atomic batches, and which writes are synced or flushed. The rows of a family belong to their owner; the sealed
 //! share is [`ShareStore`]'s. `recovery` opens the database with its `options` under its `lock`, `schema` versions it, and
-//! `watermark` tracks what is synced, unless the database is `unsynced`. `connection` reopens it after a write `failure`, and stops it at any `damage`. `anchor`
-//! notices when its files are taken away, and `logs` when writes are missing between them.
+//! `watermark` tracks what is synced, unless the database is `unsynced`. `connection` reopens it after a write `failure`, and
+//! stops it at any `damage`. `anchor` notices when its files are taken away, and `logs` when writes are missing between them.
 
 mod anchor;
 mod connection;
@@ -327,7 +327,7 @@ impl WalletDb {
         self.connection.close();
     }
 
-    /// The same for a database that is about to be deleted. Its log still holds all writes, as after a crash.
+    /// Like [`Self::close`], for a database that is about to be deleted. Its log still holds all writes, as after a crash.
     pub fn close_without_flush(&self) {
         self.connection.close();
     }

@@ -10,7 +10,7 @@ const COMPARING: [&str; 5] =
     ["getbestblockhash", "getblockchaininfo", "getblockcount", "getmempoolinfo", "getrawmempool"];
 const MINING: [&str; 3] = ["generateblock", "generatetoaddress", "generatetodescriptor"];
 
-/// Runs a call of Core's. One that compares first takes in what peers are sending, and one that mines then hands its blocks on.
+/// Runs one of Core's RPC methods. Waits for a pause in the relay before a query of the tip or mempool, and after mining.
 pub fn in_step_with_peers<T>(network: &Handle, kernel: &Kernel, method: &str, call: impl FnOnce() -> T) -> T {
     if COMPARING.contains(&method) && network.has_peers() {
         network.await_relay_pause();

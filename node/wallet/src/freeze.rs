@@ -41,7 +41,7 @@ pub(crate) async fn freeze(keys: &Keys, reason: &str) -> Vec<String> {
         } else {
             "has not confirmed the freeze, and can sign until it hears of it"
         };
-        // A thief would learn of the freeze, and not follow the advice.
+        // A suspended member may be stolen, so there may be no operator to ask.
         let advice = if share_state.suspended().contains(member) {
             "It is suspended here"
         } else {
