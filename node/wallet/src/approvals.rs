@@ -80,8 +80,9 @@ pub(crate) fn answer(
         let mut known = Vec::new();
         if *answer == Answer::Approved {
             known = rejections::to_overrule(cosigner.me(), &share_state, &request, now);
-            // Among embedded co-signers, every rejection is the one operator's own.
+            // Among embedded co-signers, every rejection is the one operator's own. An operator who takes one back knows of it too.
             if !matches!(keys.quorum, Quorum::Embedded(_))
+                && rejections::own(cosigner.me(), &share_state, &request, now).is_none()
                 && let Some(warning) = show_unseen(&share_state, &request, &known)
             {
                 return Ok(vec![warning]);

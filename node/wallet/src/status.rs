@@ -64,8 +64,7 @@ pub(crate) fn snapshot(ledger: &SharedLedger, chain: &dyn ChainView, keys: &Keys
         members: share_state.members().len(),
         online: 1 + share_state.others().filter(|member| core.is_member_online(member)).count(),
         epoch: share_state.epoch().0,
-        approvals_pending: requests::open_approvals(keys.quorum.core().latest_requests(), share_state, chain.now())
-            .len(),
+        approvals_pending: requests::open_approvals(core.me(), core.latest_requests(), share_state, chain.now()).len(),
         addresses_ready: pool(&ledger.lock()),
         nonces_ready: share_state.others().map(|member| u64::from(share_state.nonces().stock(&member))).sum(),
         audit_entries: share_state.enforcer().head().entries,

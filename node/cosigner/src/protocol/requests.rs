@@ -163,6 +163,18 @@ pub fn end_orphans(cx: Publishing<'_>, share_state: &EpochState, goes_on: impl F
             ];
             let state = events.into_iter().fold(record.state, State::after);
             publish_state(cx, share_state, &record.id, &state);
+            if !state.is_released() {
+                withdraw_call(cx, share_state, &record.id);
+            }
+        }
+    }
+}
+
+/// Lets the other members accept a retry of the call that made this request.
+fn withdraw_call(cx: Publishing<'_>, share_state: &EpochState, request: &[u8; 32]) {
+    for call in read::<BlockingCall>(share_state, CALL, None) {
+        if call.author == cx.me() && call.value.request == *request {
+            publish_call(cx, share_state, &call.id, None);
         }
     }
 }
@@ -233,6 +245,7 @@ fn ending_of_change(
 
 /// The approval requests that wait for this member's operator. A stored payment stays listed while its asker is down.
 pub fn open_approvals(
+    me: MemberId,
     latest_requests: &LatestRequests,
     share_state: &EpochState,
     now: u64,
@@ -242,6 +255,17 @@ pub fn open_approvals(
     };
     let mut open = share_state.enforcer().pending_approvals(now);
     open.extend(share_state.enforcer().unpolled_approvals(now).into_iter().filter(|(id, row)| is_stored(id, row)));
-    open.retain(|(request, _)| ending(latest_requests, share_state, request, now).is_none());
+    let excluded = share_state.excluded();
+    // No approval would get the payment of a suspended or removed member signed here.
+    let is_excluded = |request: &[u8; 32]| {
+        share_state.enforcer().approval(request).is_some_and(|(question, askers)| {
+            question.txid.is_some() && excluded.contains(&question.coordinator) && askers.is_subset(&excluded)
+        })
+    };
+    open.retain(|(request, _)| {
+        ending(latest_requests, share_state, request, now).is_none()
+            && rejections::own(me, share_state, request, now).is_none()
+            && !is_excluded(request)
+    });
     open
 }

@@ -21,6 +21,7 @@ mod approvals {
     pub mod gate;
     pub mod hang_ups;
     pub mod lost_disk;
+    pub mod lost_members;
     pub mod memos;
     pub mod obstacles;
     pub mod pending_payments;

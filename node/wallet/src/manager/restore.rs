@@ -68,6 +68,10 @@ const UNCONFIRMED_WARNING: &str = "\
     This share cannot sign until enough other members have confirmed it. If they are lost too, restore the same \
     backup once more with force";
 
+const FORCED_WARNING: &str = "\
+    This share cannot sign until enough other members have confirmed it. Restore their backups of the same epoch, and \
+    exchange setup codes with them";
+
 /// Why a wallet was not restored.
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
@@ -211,7 +215,7 @@ impl Restorer<'_> {
             self.become_member(dir, share, reservation, request).await?
         };
         if self.is_unconfirmed(&wallet) {
-            loaded.warnings.push(UNCONFIRMED_WARNING.to_owned());
+            loaded.warnings.push(if request.force { FORCED_WARNING } else { UNCONFIRMED_WARNING }.to_owned());
         }
         loaded.warnings.extend(
             original_name

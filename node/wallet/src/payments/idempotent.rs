@@ -9,7 +9,7 @@
 //! - Too few members can know of a claimed payment. The claimant may be Byzantine, or the last honest witness.
 //! - A block has spent the payment's coins. The spender may have paid in its place.
 //! - Only gossiped records ([`keyless_cosigner::share::gossiped`]) of absent members, or of members that lost their
-//!   disks, know the payment.
+//!   disks, know the payment, or only the record of a request that waited under the key.
 //!
 //! A key that was used for a different payment is refused with that payment's txid. So is a key that was used in a
 //! predecessor or a successor, with whose payment a new one could not conflict.
@@ -132,6 +132,7 @@ impl IdempotentPayment<'_> {
             if lease.was_queued() {
                 self.check_not_withdrawn(payment).await.map_err(PaymentError::from)?;
             }
+            self.check_requests_unpaid(&lease).await?;
             let gossiped = self.gossiped_coins(&lease).await?;
             let before = lease.claims().clone();
             match self.payer.send_with(payment, self.request, note, &self.conflicting_coins(&lease, &gossiped)?).await {
@@ -235,6 +236,23 @@ impl IdempotentPayment<'_> {
         }
         let payment = self.paid_with(&self.ledger.lock(), coins.iter().copied());
         payment.map_or(Ok(coins), |txid| Err(SendError::OnlyGossiped { key: self.key.to_owned(), txid }))
+    }
+
+    /// Fails if the ledger has the transaction of a request that waited under the key, although no signer remembers it. That
+    /// happens when every signer is restored from a backup that was made while the request waited.
+    async fn check_requests_unpaid(&self, lease: &KeyLease<'_>) -> Result<(), SendError> {
+        for record in under_key(&self.keys.share_state, self.key) {
+            let Some((txid, _)) = record.payment() else { continue };
+            if lease.claims().values().any(|claim| claim.txid == txid) {
+                continue;
+            }
+            self.sync.wait_until_synced().await;
+            let found = find_claimed(self.ledger, &PaymentClaim { txid, inputs: record.inputs });
+            if let Some((_, current)) = found.filter(|(tx, _)| pays(tx, self.request, self.max_fee)) {
+                return Err(SendError::OnlyGossiped { key: self.key.to_owned(), txid: current.compute_txid() });
+            }
+        }
+        Ok(())
     }
 
     /// Finds a payment of this wallet that spends one of these coins, pays what is requested, and has confirmed or

@@ -120,7 +120,12 @@ impl Guarded for Handle {
         let keys = self.wallet.quorum.signing_keys()?;
         let mut rows = Vec::new();
         for (cosigner, share_state) in local_cosigners(&keys) {
-            let open = requests::open_approvals(cosigner.latest_requests(), &share_state, self.node.chain.now());
+            let open = requests::open_approvals(
+                cosigner.me(),
+                cosigner.latest_requests(),
+                &share_state,
+                self.node.chain.now(),
+            );
             rows.extend(
                 open.iter()
                     .map(|(id, approval)| approval_request(Some(self.wallet.name()), &cosigner.me(), id, approval)),

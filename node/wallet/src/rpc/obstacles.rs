@@ -11,6 +11,14 @@ use crate::payments::Payments;
 use crate::quorum::Keys;
 
 pub(crate) fn of_record(Keys { quorum, share_state }: &Keys, record: &Record) -> Option<Obstacle> {
+    if record.state.is_waiting() && share_state.excluded().contains(&record.asker) {
+        let asker = peer_name(&record.asker);
+        let message = format!(
+            "This member has suspended or removed {asker}, which asked for it. The request ends when that member is replaced. \
+             Resume the member only if it was never stolen."
+        );
+        return Some(Obstacle { kind: ObstacleType::Unavailable, members: vec![asker], message });
+    }
     let is_asker_online = record.asker == quorum.core().me() || quorum.core().is_member_online(&record.asker);
     obstacles::of_record(share_state, record, is_asker_online).map(describe)
 }

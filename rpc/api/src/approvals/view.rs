@@ -259,7 +259,7 @@ impl<'a> View<'a> {
             }
             let noun = self.purpose.noun();
             if request.answers.iter().any(|answer| !answer.approved) {
-                let text = format!("Another operator has rejected this {noun}. Approving it overrules that.");
+                let text = format!("An operator has rejected this {noun}. Approving it overrules that.");
                 add(Level::Danger, Topic::Other, text);
             }
             if !request.earlier_answers.is_empty() {

@@ -86,7 +86,7 @@ impl Record {
         }
     }
 
-    /// Applies this member's clock, because the asker may be offline when its request expires.
+    /// Applies this member's clock and roster, because the asker may be offline when its request expires, or have left.
     #[must_use]
     pub fn at(mut self, share_state: &EpochState, now: u64) -> Self {
         // A request that reached this operator only after its deadline shows that the two clocks differ.
@@ -98,7 +98,18 @@ impl Record {
             self.state = self.state.after(rejection_event(share_state, &self.id)).after(Event::Clock(now));
             self.changed = self.expires;
         }
+        self.end_if_asker_has_left(share_state);
         self
+    }
+
+    /// A member that has left can no longer publish the end of its own request.
+    fn end_if_asker_has_left(&mut self, share_state: &EpochState) {
+        if self.state.is_waiting() && share_state.index_of(&self.asker).is_none() {
+            let is_done = matches!(&self.matter, Matter::Reshare(_, next) if *next == share_state.public().roster);
+            let left = || Ending::Failed("the member that asked has left".to_owned());
+            self.state.apply(rejection_event(share_state, &self.id));
+            self.state.apply(Event::End(if is_done { Ending::Done } else { left() }));
+        }
     }
 
     /// [`Self::at`], unless the asker is still at work on a payment well after its deadline. The clocks differ then, and a payment
@@ -109,7 +120,8 @@ impl Record {
             obstacle.is_some_and(|it| it.kind != ObstacleKind::Offline || it.members != [self.asker])
         };
         let is_overdue = self.state.is_waiting() && now > self.expires + EXPIRY_LAG_SECONDS;
-        let is_connected = self.asker != peers.me() && peers.is_online(&self.asker);
+        let is_member = share_state.index_of(&self.asker).is_some();
+        let is_connected = is_member && self.asker != peers.me() && peers.is_online(&self.asker);
         if is_overdue && is_connected && is_at_work() { self } else { self.at(share_state, now) }
     }
 
@@ -162,14 +174,7 @@ pub fn under_key(share_state: &EpochState, key: &str) -> Vec<Record> {
 pub(super) fn changes(share_state: &EpochState) -> Vec<Record> {
     let mut all: Vec<Record> = read(share_state, CHANGE, None).into_iter().map(Record::of).collect();
     all.retain(|record| record.payment().is_none());
-    // A member that has left can no longer publish the end of its own change.
-    for record in
-        all.iter_mut().filter(|record| record.state.is_waiting() && share_state.index_of(&record.asker).is_none())
-    {
-        let is_done = matches!(&record.matter, Matter::Reshare(_, next) if *next == share_state.public().roster);
-        let left = || Ending::Failed("the member that asked has left".to_owned());
-        record.state.apply(Event::End(if is_done { Ending::Done } else { left() }));
-    }
+    all.iter_mut().for_each(|record| record.end_if_asker_has_left(share_state));
     all
 }
 

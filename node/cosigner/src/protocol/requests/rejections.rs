@@ -13,6 +13,7 @@ use crate::protocol::requests::record::{self, GivenAnswer, Record};
 use crate::schema::approval::{Answer, Approval, Concern, OPEN_SECONDS_UNATTENDED};
 use crate::share::approvals::KEEP_SECONDS;
 use crate::share::epoch::EpochState;
+use crate::wire::consent::Consent;
 use crate::wire::course::{Amounts, Ending, Matter, REJECTED, REJECTED_TO, payment_digest};
 
 /// How many earlier requests for the same payment a listing searches for rejections.
@@ -124,6 +125,18 @@ impl Rejection {
     pub(crate) fn is_heeded(&self, share_state: &EpochState) -> bool {
         record::is_heeded(share_state, &self.answer.member)
     }
+}
+
+/// This operator's rejection, by its row or by the replicated record. A restore brings back rows that are older than the record.
+pub fn own(me: MemberId, share_state: &EpochState, request: &[u8; 32], now: u64) -> Option<String> {
+    if let Consent::Rejected(reason) = share_state.enforcer().consent(request, now) {
+        return Some(reason);
+    }
+    let published = record::answers(share_state, request).into_iter().find(|answer| answer.member == me)?;
+    // A rejection that has expired leaves a question, so that the operator can take it back.
+    let is_superseded = |row: &Approval| matches!(row.answer, Some(Answer::Rejected(_))) || row.asked > published.time;
+    let row = share_state.enforcer().approval(request);
+    if row.is_some_and(|(row, _)| is_superseded(&row)) { None } else { published.rejection }
 }
 
 /// Every known rejection of a request, and of the recent requests for the same subject. The request's own come first.

@@ -29,13 +29,12 @@ use crate::context::parts::Signer;
 use crate::protocol::requests::rejections::{self, Invoice, Rejection, Subject};
 use crate::protocol::requests::{record, versions};
 use crate::protocol::rollback;
-use crate::schema::approval::{Answer, Approval, Concern};
+use crate::schema::approval::{Answer, Concern};
 use crate::share::enforcer::participants::Participants;
 use crate::share::epoch::EpochState;
 use crate::validate::request::Checked;
 use crate::validate::summary::Requester;
 use crate::wire::approval::{COOKIE_USER, SignedApproval};
-use crate::wire::consent::Consent;
 use crate::wire::course::Version;
 use crate::wire::refusal::{Refusal, peer_name};
 use crate::wire::version::Feature;
@@ -52,7 +51,7 @@ pub(super) fn check_standing(
     if share_state.index_of(&origin).is_none() {
         return Err(Refusal::NoMember(peer_name(&origin)));
     }
-    if let Some(reason) = own_rejection(cx.me(), share_state, request, now) {
+    if let Some(reason) = rejections::own(cx.me(), share_state, request, now) {
         return Err(Refusal::Policy(Denial::Rejected(reason)));
     }
     share_state.check_not_frozen()?;
@@ -105,18 +104,6 @@ pub(super) fn note_second_payment(cx: Signer<'_>, share_state: &EpochState, chec
 
 pub(super) fn origin_of(asking: &Requester) -> MemberId {
     asking.provenance.origin.unwrap_or(asking.coordinator)
-}
-
-/// This operator's rejection, by its row or by the replicated record. A restore brings back rows that are older than the record.
-fn own_rejection(me: MemberId, share_state: &EpochState, request: &[u8; 32], now: u64) -> Option<String> {
-    if let Consent::Rejected(reason) = share_state.enforcer().consent(request, now) {
-        return Some(reason);
-    }
-    let published = record::answers(share_state, request).into_iter().find(|answer| answer.member == me)?;
-    // A rejection that has expired leaves a question, so that the operator can take it back.
-    let is_superseded = |row: &Approval| matches!(row.answer, Some(Answer::Rejected(_))) || row.asked > published.time;
-    let row = share_state.enforcer().approval(request);
-    if row.is_some_and(|(row, _)| is_superseded(&row)) { None } else { published.rejection }
 }
 
 /// The refusal of a request that its asker has withdrawn, or that has expired.

@@ -11,13 +11,13 @@ use crate::approvals::resumed_payments::crash_and_start;
 use crate::support::office::{Office, a_while, supplier};
 
 /// A blocking `sendtoaddress` on a connection.
-struct Call {
+pub struct Call {
     reply: Reply,
     task: JoinHandle<Result<Value, RpcError>>,
 }
 
 impl Call {
-    fn start(office: &Office, member: usize) -> Self {
+    pub fn start(office: &Office, member: usize) -> Self {
         let (client, reply) = (office.user(member, "script"), Reply::default());
         let params = json!({"address": supplier(), "amount": 2, "verbose": true});
         Self {
@@ -26,13 +26,13 @@ impl Call {
         }
     }
 
-    async fn hang_up(self) {
+    pub async fn hang_up(self) {
         a_while().await;
         self.reply.report(Delivery::HungUp);
         a_while().await;
     }
 
-    async fn result(self) -> Result<Value, RpcError> {
+    pub async fn result(self) -> Result<Value, RpcError> {
         let result = self.task.await.unwrap();
         self.reply.report(Delivery::Delivered);
         result
