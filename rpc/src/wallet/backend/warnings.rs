@@ -68,7 +68,7 @@ macro_rules! warnings {
 }
 
 // A row has the name, the severity, the fixed sentence, and the next step. It has no step if the remedy depends on the
-// cause, which the message then names.
+// cause, which the message then names. New rows go last, because a program may cast a type to its position.
 warnings! {
     DepartedMembers = "departed_members", Critical:
         "Former members can sign with their old shares."
@@ -134,15 +134,15 @@ warnings! {
     FallbackNear = "fallback_near", Warning:
         "The fallback key can soon spend coins without the members."
         => "Restart the fallback's delay" ["renewcoins"];
+    FallbackUnexported = "fallback_unexported", Warning:
+        "This member has made no current export for the fallback key's holder."
+        => "Print the instructions for the fallback's holder" ["exportfallback"];
     FallbackSpent = "fallback_spent", Critical:
         "The fallback key has spent coins without the members."
         => "If that was not agreed, create a new wallet and retire this one for it" ["retirewallet", "<successor>"];
     FallbackOrigin = "fallback_origin", Warning:
         "The origin of a fallback key contradicts the key, so its holder may be unable to sign."
         => "If the holder cannot sign, create a new wallet and retire this one for it" ["retirewallet", "<successor>"];
-    FallbackUnexported = "fallback_unexported", Warning:
-        "This member has made no current export for the fallback key's holder."
-        => "Print the instructions for the fallback's holder" ["exportfallback"];
     PolicyUnconfirmed = "policy_unconfirmed", Warning:
         "This member's policy may be outdated, so it asks its operator about every request."
         => "Check the policy, then confirm or correct it" ["setsigningpolicy", "<file>"];
