@@ -302,6 +302,16 @@ impl Ledger {
         }
     }
 
+    /// Takes the known transactions in which further outputs have been recognized as the wallet's.
+    pub(super) fn take_revalued(&mut self) -> BTreeSet<Txid> {
+        std::mem::take(&mut self.records.revalued)
+    }
+
+    /// The transactions in memory.
+    pub(super) fn loaded_records(&self) -> impl Iterator<Item = &TxRecord> {
+        self.records.loaded_entries().map(|entry| &entry.record)
+    }
+
     /// Adds a transaction, or moves a known one to a new state. True when something changed.
     pub(crate) fn put(
         &mut self,

@@ -109,6 +109,7 @@ impl Wallet {
                 queue.latest.insert(notice.txid, number);
             }
         }
+        self.unreviewed_receipts().into_iter().for_each(|txid| self.queue_notices(txid, true));
         Ok(())
     }
 
@@ -177,8 +178,10 @@ impl Wallet {
         }
     }
 
-    /// The rows of the queued notices, with those for the unconfirmed among the `changed` transactions.
+    /// The rows of the queued notices, with those for the unconfirmed among the `changed` transactions, and for the transactions
+    /// that pay the wallet more than was known.
     pub(super) fn notice_rows(&mut self, changed: impl Iterator<Item = Txid>) -> Result<Vec<Write>, StorageError> {
+        self.ledger.take_revalued().into_iter().for_each(|txid| self.queue_notices(txid, true));
         if self.notices.queues.contains_key(&Consumer::Webhook) && self.gaps.replay_until().is_none() {
             for record in changed.filter_map(|txid| self.ledger.get(&txid)).filter(|record| !record.is_confirmed()) {
                 self.notices.push(Consumer::Webhook, record);

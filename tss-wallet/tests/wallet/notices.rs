@@ -1,15 +1,15 @@
 //! A consumer's position passes only what is scanned and delivered.
 
 use bdk_chain::BlockId;
-use bitcoin::Txid;
 use bitcoin::hashes::Hash;
+use bitcoin::{OutPoint, Txid};
 use tss_wallet::wallet::Wallet;
 use tss_wallet::wallet::feed::RemovalReason;
 use tss_wallet::wallet::gaps::Content;
-use tss_wallet::wallet::keychain::AddressType;
+use tss_wallet::wallet::keychain::{AddressType, Branch, KeyId};
 use tss_wallet::wallet::notices::Consumer::{self, Command, Webhook};
 
-use crate::support::{BTC, Scene};
+use crate::support::{BTC, Scene, chain};
 
 fn recording() -> Scene {
     let mut scene = Scene::new();
@@ -70,6 +70,41 @@ fn only_the_webhooks_hear_of_an_eviction_and_only_the_command_of_a_reindex() {
     scene.blocks.split_off(1).into_iter().for_each(|block| scene.connect(block));
     assert_eq!(drain(&mut scene.wallet, Command), [(coin.txid, Some(1))]);
     assert_eq!(drain(&mut scene.wallet, Webhook), []);
+}
+
+#[test]
+fn a_further_output_of_a_deposit_is_announced_once_whatever_finds_it() {
+    type Finder = fn(&mut Scene);
+    let finders: [(&str, Finder); 4] = [
+        ("the search of the history", |_| {}),
+        ("a rescan", |scene| drop(scene.wallet.rescan_block(&scene.blocks[1], 1, 0, scene.now).unwrap())),
+        ("an import", |scene| scene.wallet.look_again()),
+        ("a load", |scene| scene.wallet = reopened(scene)),
+    ];
+    let far = KeyId { chain: chain(AddressType::Bech32, Branch::External), index: 500 };
+    for (finder, find) in finders {
+        let mut scene = recording();
+        let outputs =
+            [(scene.address(AddressType::Bech32), BTC), (scene.wallet.keys().derive(far).unwrap().script, BTC)];
+        let deposit = scene.foreign(&outputs);
+        let announced = [(deposit.compute_txid(), Some(1))];
+        let settle = |scene: &mut Scene| {
+            while !scene.wallet.review_history(|_| true).unwrap() {}
+            scene.mine_empty(1);
+            [Command, Webhook].map(|consumer| drain(&mut scene.wallet, consumer))
+        };
+        scene.mine(vec![deposit]);
+        assert_eq!(settle(&mut scene), [announced; 2]);
+        assert_eq!(scene.trusted(), BTC);
+
+        scene.wallet.leased_elsewhere(far.chain, 450..550).unwrap();
+        scene.wallet.top_up(usize::MAX);
+        find(&mut scene);
+        assert_eq!(settle(&mut scene), [announced; 2], "found by {finder}");
+        assert_eq!(scene.wallet.ledger().own_output(OutPoint::new(announced[0].0, 1)).unwrap().value.to_sat(), BTC);
+        scene.wallet = reopened(&scene);
+        assert_eq!(settle(&mut scene), [[]; 2], "after {finder} and a load");
+    }
 }
 
 #[test]

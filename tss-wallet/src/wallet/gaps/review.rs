@@ -1,7 +1,7 @@
 //! The search of the wallet's own history, archive included, for outputs to scripts that were not watched at the time.
 
 use bitcoin::hashes::Hash;
-use bitcoin::{OutPoint, TxOut, Txid};
+use bitcoin::{OutPoint, Script, TxOut, Txid};
 use itertools::Itertools;
 
 use super::Check;
@@ -31,13 +31,32 @@ impl Wallet {
         generated.chain(self.keys.imported().iter().map(|imported| imported.stored().end)).collect()
     }
 
+    /// The position of a watched script's chain in [`Self::watched_ends`], and the script's index.
+    fn place_of(&self, script: &Script) -> Option<(usize, u32)> {
+        Some(match self.keys.script_id(script)? {
+            ScriptId::Key(key) => (ChainId::all().take_while(|chain| *chain != key.chain).count(), key.index),
+            ScriptId::Imported { descriptor, index } => (ChainId::all().count() + descriptor as usize, index),
+        })
+    }
+
+    /// The transactions in memory that pay a script which was added after the last search. A load recognizes those outputs, and
+    /// cannot tell whether the consumers have heard of them.
+    pub(in crate::wallet) fn unreviewed_receipts(&self) -> Vec<Txid> {
+        let reviewed = &self.gaps.stored.reviewed;
+        if reviewed.is_empty() || *reviewed == self.watched_ends() {
+            return Vec::new();
+        }
+        let is_new = |output: &TxOut| {
+            let place = self.place_of(&output.script_pubkey);
+            place.is_some_and(|(place, index)| reviewed.get(place).is_none_or(|end| index >= *end))
+        };
+        let receipts = self.ledger.loaded_records().filter(|record| record.tx.output.iter().any(is_new));
+        receipts.sorted_by_key(|record| record.order).map(|record| record.txid).collect()
+    }
+
     /// Whether an output is the wallet's, and the ledger has missed it or its spend.
     fn is_missed(&self, coin: OutPoint, output: &TxOut, is_gone: impl Fn(OutPoint) -> bool) -> bool {
-        let (place, index) = match self.keys.script_id(&output.script_pubkey) {
-            Some(ScriptId::Key(key)) => (ChainId::all().take_while(|chain| *chain != key.chain).count(), key.index),
-            Some(ScriptId::Imported { descriptor, index }) => (ChainId::all().count() + descriptor as usize, index),
-            None => return false,
-        };
+        let Some((place, index)) = self.place_of(&output.script_pubkey) else { return false };
         let end = self.gaps.stored.reviewed.get(place);
         // A load recognizes the new outputs of the transactions in memory, but not their spends.
         let lacks_spend = || end.is_some() && !self.ledger.is_spent(coin) && is_gone(coin);
@@ -82,8 +101,6 @@ impl Wallet {
             for record in found {
                 let arrival = Arrival::Live { now: record.time_received };
                 writes.extend(self.put_tx(&record.tx, record.state, arrival, &mut Touched::new())?);
-                // Its state is the same, but it pays the wallet more than was known.
-                self.queue_notices(record.txid, true);
             }
             self.store_changes(writes, Durability::Replayable)?;
         }

@@ -55,6 +55,8 @@ pub(super) struct Records {
     lent: FrozenMap<Txid, Box<Entry>>,
     /// Transactions that have entered or left the archive since they were last stored.
     moved: BTreeSet<Txid>,
+    /// Known transactions that have turned out to pay the wallet more, until the consumers' notices are queued.
+    pub revalued: BTreeSet<Txid>,
     pub payees: LazyPayees,
 }
 
@@ -244,6 +246,7 @@ impl Records {
             self.load(txid);
             if let Some(entry) = self.unindex(txid) {
                 self.insert(Entry { own, ..entry });
+                self.revalued.insert(*txid);
             }
         }
     }
