@@ -217,7 +217,10 @@ fn a_paged_wallet_answers_as_one_in_memory_through_random_events() {
     for seed in crate::support::seeds(3) {
         let mut pair = Pair::new(seed, seed as usize % 3);
         let mut most_archived = 0;
-        for _ in 0..100 {
+        for step in 0..400 {
+            if step >= 100 && most_archived > 8 {
+                break;
+            }
             pair.step();
             pair.assert_alike(&pair.paged);
             assert_indexes_hold(&pair.paged);
