@@ -289,6 +289,29 @@ mod tests {
     }
 
     #[test]
+    fn a_widened_rule_says_what_it_allows_and_who_must_approve() {
+        let said = |action, approvers: &[u8]| {
+            let rule = rule(action, &Conditions::default());
+            let approvers = [(rule.name.clone(), approvers.iter().map(|id| MemberId([*id; 32])).collect())].into();
+            let restrictions = Restrictions::from(ApprovalRules { approvers, distinct_approver: false });
+            let new = FullPolicy::new(Policy { rules: vec![rule], ..Policy::strict() }, restrictions, 0);
+            let old = FullPolicy::new(Policy::strict(), Restrictions::default(), 0);
+            let text = widened_rules(MemberId([1; 32]), &old, &new, &|member| format!("m{}", member.0[0])).concat();
+            text.strip_suffix(". So far, no rule allows all of that.").unwrap().to_owned()
+        };
+        let all = "payments of any amount to anyone";
+        assert_eq!(said(Action::Sign, &[]), format!("The rule \"Sign\" signs, without asking, {all}"));
+        assert_eq!(
+            said(Action::Sign, &[1, 2]),
+            format!("The rule \"Sign\" signs {all}, only with the approval of m1 and m2")
+        );
+        assert_eq!(
+            said(Action::Ask, &[1, 2]),
+            format!("The rule \"Ask\" lets you approve {all}, only with the approval of m2")
+        );
+    }
+
+    #[test]
     fn only_switching_cross_scheme_on_is_reported() {
         use CrossScheme::{Allowed, Refused};
         let with = |cross_scheme| (Policy::strict(), Restrictions { cross_scheme, ..Restrictions::default() });

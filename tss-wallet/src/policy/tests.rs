@@ -86,6 +86,15 @@ fn reserve(book: &mut SpendBook, facts: &Facts) {
 }
 
 #[test]
+fn a_reservation_knows_its_payments_in_any_order() {
+    let [one, other] = [(script(1), Amount::from_sat(1_000)), (script(2), Amount::from_sat(2_000))];
+    let both = Spend { recipients: vec![one.clone(), other.clone()], ..spend(&[1], 1, 0) };
+    let reservation = Reservation::of(&facts(1, both)).unwrap();
+    assert!(reservation.pays(&[other.clone(), one.clone()]));
+    assert!(!reservation.pays(&[(one.0, other.1), other]));
+}
+
+#[test]
 fn without_rules_nothing_is_signed_and_only_regtest_has_a_default() {
     let request = facts(1, spend(&[1], 1, 1_000));
     assert_eq!(denial(&Policy::strict(), &request, &SpendBook::default()), Denial::NoRule);

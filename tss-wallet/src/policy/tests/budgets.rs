@@ -73,3 +73,24 @@ fn a_new_descriptor_waits_while_a_dropped_one_goes_at_once() {
     assert!(found.len() == 1 && found[0].contains("added"), "{found:?}");
     assert_eq!(old.tightened_by(&new), with(&["kept"]));
 }
+
+#[test]
+fn stored_extensions_hold_only_what_is_set_and_an_unknown_name_is_not_ignored() {
+    let budgeted = upkeep(Some(budget(1_000, 2))).extensions;
+    let described = Extensions { descriptors: vec!["wsh(…)".to_owned()], ..Extensions::default() };
+    for (extensions, names) in [(Extensions::NONE, ""), (budgeted, "fee_budgets"), (described, "descriptors")] {
+        let mut fields = extensions.to_fields().unwrap();
+        assert_eq!(fields.keys().cloned().collect::<String>(), names);
+        assert_eq!(extensions.is_empty(), names.is_empty());
+        assert_eq!(Extensions::from_fields(&fields), Ok(Some(extensions)));
+        fields.insert("later".to_owned(), Vec::new());
+        assert_eq!(Extensions::from_fields(&fields), Ok(None));
+    }
+}
+
+#[test]
+fn the_approvers_of_a_rule_with_a_budget_are_needed_within_the_budget() {
+    let (me, other, mut policy) = (MemberId([1; 32]), MemberId([2; 32]), upkeep(Some(budget(500_000, 1))));
+    policy.restrictions.approvals.approvers.insert("upkeep".to_owned(), [other].into());
+    assert_eq!(policy.operators_for(me, &renewal(1, 1, 500_000), &SpendBook::default()), [other].into());
+}
