@@ -154,6 +154,7 @@ def backup_file(member: Process) -> str:
 def back_up(world: World) -> None:
     gather(world)
     world.backup_epoch, world.backup_leases = epoch(world), min(lease_ends(world))
+    world.backup_height = world.chain.tip.height
     for member in world.members:
         world.ask(member, "backupwallet", backup_file(member))
 

@@ -82,12 +82,13 @@ def prune_while_away(world: World) -> None:
     outages.hear_of(world, dead)
 
 
-def remedy(world: World) -> None:
+def remedy(world: World, must_warn: bool = True) -> None:
     """The warning outlasts a restart. Once one member has the blocks again, all must be right."""
     world.shared.is_lost = True
     newer = world.confirm(world.outsider.pay([world.output()]))
     world.check()
-    world.poller.demand_despite_warning(newer.txid, world.patience_s)
+    if must_warn:
+        world.poller.demand_despite_warning(newer.txid, world.patience_s)
     outages.send_one_away(world)
     scans.reindex_on(world, outages.choose(world), "-reindex")
 
@@ -112,4 +113,6 @@ def prune_everywhere(world: World) -> None:
 def total_loss(world: World) -> None:
     outages.lose_everything(world)
     if world.shared.missed_by == set(world.members):
-        remedy(world)
+        # A backup holds the history up to its block, so only later blocks are missed for certain.
+        lowest = min(member.call("getblockchaininfo").get("pruneheight", 0) for member in world.members)
+        remedy(world, must_warn=lowest > world.backup_height + 1)

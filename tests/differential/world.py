@@ -86,6 +86,7 @@ class World:
         # The epoch of the members' backups, if they hold all keys, and the end of the leases that they record.
         self.backup_epoch: int | None = None
         self.backup_leases = 0
+        self.backup_height = 0
         self.restore_gap = 0
         self._verified: object = None
         # A check begins where the last one has ended, so that it finds a lasting difference at once.
