@@ -395,9 +395,7 @@ impl Chain for FakeChain {
         if state.mempool.values().any(|tx| tx.compute_wtxid() == transaction.compute_wtxid()) {
             return Tested::Refused("txn-already-in-mempool".to_owned());
         }
-        let lock = transaction.lock_time;
-        let is_early = lock.is_block_height() && lock.to_consensus_u32() as usize >= state.blocks.len();
-        if is_early && transaction.is_lock_time_enabled() {
+        if state.is_premature(transaction) {
             return Tested::Refused("non-final".to_owned());
         }
         let there = |spent: &OutPoint| state.coins.contains_key(spent) || state.mempool.contains_key(&spent.txid);

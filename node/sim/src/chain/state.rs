@@ -178,6 +178,9 @@ impl State {
     }
 
     pub fn accept(&mut self, tx: &Transaction) -> Result<(), &'static str> {
+        if self.is_premature(tx) {
+            return Err("non-final");
+        }
         for input in &tx.input {
             if self.output(&input.previous_output).is_none() {
                 return Err("bad-txns-inputs-missingorspent");
@@ -196,5 +199,11 @@ impl State {
         self.changes += 1;
         self.notify(&FeedEvent::MempoolAdded { transaction: tx.clone() });
         Ok(())
+    }
+
+    /// Whether the next block is too early for a transaction's lock time. Only heights count.
+    pub fn is_premature(&self, tx: &Transaction) -> bool {
+        let lock = tx.lock_time;
+        tx.is_lock_time_enabled() && lock.is_block_height() && lock.to_consensus_u32() as usize >= self.blocks.len()
     }
 }

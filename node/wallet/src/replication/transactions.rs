@@ -3,6 +3,7 @@
 //! Another member's word alone never puts a transaction into the ledger, where it could freeze coins or pose as a deposit. It
 //! takes one of: this node's mempool, valid signatures for the wallet's own coins, a Merkle proof, or t members that hold it.
 
+use bitcoin::absolute::LockTime;
 use bitcoin::consensus::encode::{deserialize, serialize};
 use bitcoin::{Transaction, Txid};
 use keyless_cosigner::share::facts::Precedence;
@@ -122,13 +123,24 @@ pub(super) fn adopt(step: &mut Step<'_>, txid: Txid) -> Result<Outcome> {
         let is_accepted = signed.is_none() && relayed().any(|report| offer(step, &report.tx) == Offered::Accepted);
         if !(is_accepted && record_from_mempool(step, txid)?) {
             adopt_inactive(step, txid, &reports, signed)?;
-            step.follow_up.to_offer.extend(relayed().next().map(|_| txid));
+            step.follow_up.to_offer.extend(relayed().next().filter(|_| !is_postdated(&reports)).map(|_| txid));
         }
     }
     if step.wallet.ledger().get(&txid).is_none() {
         return Ok(Outcome::postponed_if(!reports.is_empty()));
     }
     publish(step, txid, Origin::Observed).map(|()| Outcome::Applied)
+}
+
+/// Whether the payer made a transaction ahead of its lock time. It then waits for the periodic rebroadcast on every member. This
+/// member's own chain cannot tell, because it may be behind.
+fn is_postdated(reports: &[Report]) -> bool {
+    let Some((Report { tx, .. }, place)) = reports.first().zip(shared_place(reports, true)) else { return false };
+    let is_early = match tx.lock_time {
+        LockTime::Blocks(height) => height.to_consensus_u32() >= height_of(place.order),
+        LockTime::Seconds(time) => u64::from(time.to_consensus_u32()) >= place.time_received,
+    };
+    place.role == Role::Payer && tx.is_lock_time_enabled() && is_early
 }
 
 fn offer(step: &Step<'_>, tx: &Transaction) -> Offered {

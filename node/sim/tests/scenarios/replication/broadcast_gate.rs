@@ -184,6 +184,22 @@ async fn member_that_was_away_hears_of_a_withdrawal_before_it_sends_anything() {
     }
 }
 
+/// Core's `wallet_send.py` relies on this.
+#[keyless_sim::test]
+async fn postdated_payment_waits_for_the_timer_on_every_member() {
+    let scene = Scene::new().await;
+    let options = json!({"locktime": scene.chains[0].tip().height + 1});
+    let sent = scene.call("send", json!({"outputs": [{supplier(): 1}], "options": options})).await;
+    let txid: Txid = sent["txid"].as_str().unwrap().parse().unwrap();
+    scene.submitted().await;
+    assert_eq!(scene.abandoned(txid), [false; 3]);
+    scene.chains[0].mine_only(&[]);
+    assert_eq!(scene.submitted().await, [].into());
+    scene.pass_two_days().await;
+    assert!(scene.chains.iter().all(|chain| chain.mempool_transaction(&txid).is_some()));
+    scene.cluster.shutdown().await;
+}
+
 #[keyless_sim::test]
 async fn timer_does_not_trust_links_that_have_gone_silent() {
     let scene = Scene::new().await;
