@@ -16,6 +16,8 @@ pub mod policy_change;
 mod policy_rows;
 #[cfg(test)]
 mod scratch;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;

@@ -55,3 +55,75 @@ pub(super) fn recognize(
     }
     Ok(Some(Statement { text: text.to_owned(), signer: claimed.script_pubkey.clone(), amount }))
 }
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use bitcoin::TxOut;
+    use tss_wallet::keys::KeyRef;
+    use tss_wallet::proof::{set_text, to_sign};
+    use tss_wallet::wallet::keychain::{AddressType, Branch, ChainId, KeyId};
+
+    use super::*;
+    use crate::wire::script_input::SpendPath;
+
+    const TEXT: &str = "ours";
+
+    struct Request {
+        psbt: Psbt,
+        prevouts: Vec<Prevout>,
+        inputs: Vec<ScriptInput>,
+    }
+
+    /// The proven amount in satoshis, after an edit of a proof of two coins.
+    fn proven(edit: impl FnOnce(&mut Request)) -> Result<Option<u64>, Refusal> {
+        let script = ScriptBuf::from_bytes(vec![0x51]);
+        let coins = [1, 2].map(|vout| OutPoint { vout, ..OutPoint::null() });
+        let mut psbt = Psbt::from_unsigned_tx(to_sign(&to_spend(&script, TEXT), &coins)).unwrap();
+        set_text(&mut psbt, TEXT.into());
+        let prevouts = psbt.unsigned_tx.input.iter().zip([0, 20, 300]).map(|(input, sat)| Prevout {
+            outpoint: input.previous_output,
+            output: Some(TxOut { value: Amount::from_sat(sat), script_pubkey: script.clone() }),
+            own: sat > 0,
+            certain: sat > 0,
+        });
+        let key = KeyRef::Generated(KeyId { chain: ChainId::new(AddressType::Bech32, Branch::External), index: 0 });
+        let inputs = Vec::from_iter((0..2).map(|input| ScriptInput { input, key, path: SpendPath::Ecdsa, sighash: 1 }));
+        let mut request = Request { prevouts: prevouts.collect(), inputs, psbt };
+        edit(&mut request);
+        let statement = recognize(&request.psbt, &request.prevouts, &request.inputs, TEXT.len())?;
+        assert!(statement.as_ref().is_none_or(|statement| statement.text == TEXT && statement.signer == script));
+        Ok(statement.map(|statement| statement.amount.to_sat()))
+    }
+
+    #[test]
+    fn a_proof_states_all_its_coins_if_the_wallet_signs_for_the_address() {
+        assert_eq!(proven(|_| {}), Ok(Some(320)));
+        assert_eq!(proven(|request| request.inputs.truncate(1)), Ok(Some(320)));
+        assert_eq!(proven(|request| request.psbt.unknown.clear()), Ok(None));
+        assert_eq!(proven(|request| request.inputs[0].input = 2), Ok(None));
+        assert_eq!(proven(|request| request.prevouts[2].own = false), Err(Refusal::UnknownPrevout(2)));
+    }
+
+    #[test]
+    fn a_text_on_anything_but_a_proof_is_refused() {
+        type Edit = fn(&mut Request);
+        let cases: [(Edit, &str); 7] = [
+            (|request| set_text(&mut request.psbt, "ours and more".into()), "more than 4 bytes"),
+            (|request| set_text(&mut request.psbt, vec![0xff]), "not UTF-8"),
+            (|request| set_text(&mut request.psbt, "mine".into()), "not the one that it signs"),
+            (
+                |request| request.prevouts[0].output.as_mut().unwrap().value = Amount::ONE_SAT,
+                "not the one that it signs",
+            ),
+            (|request| request.prevouts[0].own = true, "without the output"),
+            (|request| request.psbt.unsigned_tx.output[0].value = Amount::ONE_SAT, "another output"),
+            (|request| request.inputs[1].sighash = 0x81, "sighash type"),
+        ];
+        for (edit, reason) in cases {
+            let result = proven(edit);
+            assert!(matches!(&result, Err(Refusal::Malformed(text)) if text.contains(reason)), "{reason}: {result:?}");
+        }
+    }
+}

@@ -87,6 +87,7 @@ mod policy {
     pub mod authorization;
     pub mod controls;
     pub mod cross_scheme;
+    pub mod descriptors;
     pub mod dry_run;
     pub mod enforcement;
     pub mod freeze;

@@ -1,13 +1,15 @@
-//! An enforcer in a temporary database, for unit tests.
+//! An enforcer in a temporary database, and requests to it, for unit tests.
 
 #![allow(clippy::unwrap_used)]
 
 use std::sync::Arc;
 
-use bitcoin::Network;
+use bitcoin::hashes::Hash;
+use bitcoin::{Amount, Network, OutPoint, Txid};
 use tempfile::TempDir;
+use tss_wallet::policy::{Facts, Spend, Subject};
 use tss_wallet::store::{Batch, Sync};
-use tss_wallet::{Family, WalletDb};
+use tss_wallet::{Family, MemberId, WalletDb};
 
 use crate::error::state::StateError;
 use crate::share::enforcer::PolicyEnforcer;
@@ -38,5 +40,33 @@ impl Scratch {
 
     pub fn put(&self, key: &[u8], value: Vec<u8>) {
         self.db.write(Batch::new().put(Family::Claims, key, value), Sync::No).unwrap();
+    }
+}
+
+/// Payments of one coin to different recipients, which member 2 asks for at the block time 1,000.
+pub(super) fn payment(number: u8) -> Facts {
+    let spend = Spend {
+        txid: Txid::from_byte_array([number; 32]),
+        inputs: vec![OutPoint::null()],
+        recipients: vec![(vec![number].into(), Amount::ONE_BTC)],
+        fee: Some(Amount::ONE_SAT),
+        fee_at_most: None,
+        vsize: Some(100),
+        odd_sighash: None,
+        exposed: Amount::ZERO,
+        is_loose: false,
+        unknown_prevout: None,
+        unproven_prevout: None,
+        may_sign_text: false,
+    };
+    let (request, subject) = ([number; 32], Subject::Transaction(spend));
+    Facts {
+        request,
+        coordinator: MemberId([2; 32]),
+        subject,
+        block_time: Some(1_000),
+        tip_age_seconds: None,
+        time_of_day: None,
+        redirected: None,
     }
 }

@@ -1,13 +1,13 @@
 use bitcoin::hashes::Hash;
-use bitcoin::{Amount, Network, OutPoint, Txid};
+use bitcoin::{Network, OutPoint, Txid};
 use tss_wallet::audit::Kind;
-use tss_wallet::policy::{Action, ApprovalRules, Conditions, Policy, Rule, Spend, Subject};
+use tss_wallet::policy::{Action, ApprovalRules, Conditions, Policy, Rule};
 
 use super::*;
 use crate::env::caller;
 use crate::schema::approval::{Answer, OPEN_SECONDS};
 use crate::share::approvals::KEEP_SECONDS;
-use crate::share::enforcer::scratch::Scratch;
+use crate::share::enforcer::scratch::{Scratch, payment};
 use crate::wire::approval::COOKIE_USER;
 use crate::wire::refusal::peer_name;
 
@@ -16,34 +16,6 @@ const ASKER: MemberId = MemberId([2; 32]);
 const THIRD: MemberId = MemberId([3; 32]);
 const NOW: u64 = 1_000;
 const ASKS: Decision = Decision::Wait(Asked { expires: NOW + 60, opened: true });
-
-/// Payments of one coin to different recipients.
-fn payment(number: u8) -> Facts {
-    let spend = Spend {
-        txid: Txid::from_byte_array([number; 32]),
-        inputs: vec![OutPoint::null()],
-        recipients: vec![(vec![number].into(), Amount::ONE_BTC)],
-        fee: Some(Amount::ONE_SAT),
-        fee_at_most: None,
-        vsize: Some(100),
-        odd_sighash: None,
-        exposed: Amount::ZERO,
-        is_loose: false,
-        unknown_prevout: None,
-        unproven_prevout: None,
-        may_sign_text: false,
-    };
-    let (request, subject) = ([number; 32], Subject::Transaction(spend));
-    Facts {
-        request,
-        coordinator: ASKER,
-        subject,
-        block_time: Some(NOW),
-        tip_age_seconds: None,
-        time_of_day: None,
-        redirected: None,
-    }
-}
 
 fn approved_by(users: &[(MemberId, &str)]) -> Participants {
     let approvals = users.iter().map(|(member, user)| (*member, Some((*user).to_owned()))).collect();
