@@ -308,8 +308,14 @@ impl Wallet {
     /// Forgets a transaction. False when it is not the wallet's.
     pub fn remove_transaction(&mut self, txid: &Txid) -> Result<bool, StorageError> {
         let removed = self.ledger.remove(txid);
+        self.ledger.removed.extend(removed.then_some(txid));
         self.store_changes(Vec::new(), Durability::Promise)?;
         Ok(removed)
+    }
+
+    /// Whether [`Self::remove_transaction`] has removed a transaction since the wallet was loaded, and it has not returned.
+    pub fn was_removed(&self, txid: &Txid) -> bool {
+        self.ledger.removed.contains(txid) && self.ledger.get(txid).is_none()
     }
 
     /// Gives a transaction up, and all that spends from it, so that its coins are free again.

@@ -79,6 +79,8 @@ pub struct Ledger {
     reinstated: BTreeSet<Txid>,
     /// See [`super::Wallet::is_dormant`].
     pub(super) dormant: BTreeSet<Txid>,
+    /// See [`super::Wallet::was_removed`].
+    pub(super) removed: BTreeSet<Txid>,
     tip: Option<BlockId>,
     /// Transactions that share an input with another, which may have been removed since.
     contested: HashSet<Txid>,

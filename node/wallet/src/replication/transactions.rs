@@ -116,6 +116,10 @@ pub(super) fn apply(step: &mut Step<'_>, txid: Txid) -> Result<Outcome> {
 /// Takes an unconfirmed transaction into the ledger. A payment of the wallet is recorded before it is offered to the mempool, so
 /// that the broadcast gate sees it beside its replacements. For any other transaction, the mempool is the best evidence.
 pub(super) fn adopt(step: &mut Step<'_>, txid: Txid) -> Result<Outcome> {
+    // A report that arrives late must not undo `removeprunedfunds`.
+    if step.wallet.was_removed(&txid) {
+        return Ok(Outcome::Applied);
+    }
     let reports = reports(step, txid)?;
     if !record_from_mempool(step, txid)? {
         let signed = reports.iter().find(|report| is_signed_by_wallet(step, &report.tx));

@@ -200,6 +200,28 @@ async fn postdated_payment_waits_for_the_timer_on_every_member() {
     scene.cluster.shutdown().await;
 }
 
+/// Core's `wallet_resendwallettransactions.py` relies on this.
+#[keyless_sim::test]
+async fn late_report_does_not_bring_back_a_removed_transaction() {
+    let scene = Scene::new().await;
+    let signed = scene.call("send", json!({"outputs": [{supplier(): 1}], "options": {"add_to_wallet": false}})).await;
+    let tx: Transaction = deserialize_hex(signed["hex"].as_str().unwrap()).unwrap();
+    let txid = tx.compute_txid();
+    // Each member sees it in its mempool and reports that, but the reports do not arrive yet.
+    scene.cluster.hub.set_rule(|_, _, _| Fate::Drop);
+    scene.chains[0].send_raw(&tx).unwrap();
+    scene.expire().await;
+    scene.call("removeprunedfunds", json!([txid])).await;
+    scene.cluster.hub.clear_rule();
+    scene.connect_last(false);
+    scene.connect_last(true);
+    scene.chains[0].mine_only(&[]);
+    pause().await;
+    let known = Vec::from_iter(scene.cluster.nodes.iter().map(|node| transaction(node, txid).is_some()));
+    assert_eq!(known, [false, true, true]);
+    scene.cluster.shutdown().await;
+}
+
 #[keyless_sim::test]
 async fn timer_does_not_trust_links_that_have_gone_silent() {
     let scene = Scene::new().await;
