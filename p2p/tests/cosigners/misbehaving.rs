@@ -214,8 +214,10 @@ async fn a_vanished_host_is_noticed_and_found_again() {
         local.up(far_id).await;
         remote.up(near_id).await;
         gone.store(true, Ordering::Relaxed);
-        let (reason, _) = tokio::join!(local.down(far_id), remote.down(near_id));
-        assert!(matches!(reason, DownReason::Silent(_)), "{reason}");
+        // If the far side notices first, it dials back past the proxy, and its connection replaces the silent one.
+        let reasons = tokio::join!(local.down(far_id), remote.down(near_id));
+        let is_noticed = matches!(reasons, (DownReason::Silent(_), _) | (DownReason::Replaced, DownReason::Silent(_)));
+        assert!(is_noticed, "{reasons:?}");
         gone.store(false, Ordering::Relaxed);
         local.up(far_id).await;
         remote.up(near_id).await;
