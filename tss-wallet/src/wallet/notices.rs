@@ -170,7 +170,7 @@ impl Wallet {
         }
     }
 
-    /// Queues the notices of a transaction that has arrived or has another state.
+    /// Queues the notices of a changed transaction. `is_new` says that it has arrived, or pays the wallet more than was known.
     pub(super) fn queue_notices(&mut self, txid: Txid, is_new: bool) {
         self.queue_notice(Consumer::Command, txid);
         if is_new || self.gaps.replay_until().is_none() {
