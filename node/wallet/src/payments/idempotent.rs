@@ -158,11 +158,9 @@ impl IdempotentPayment<'_> {
     }
 
     /// Fails if a payment was signed or waits under the key in a predecessor or a successor. An attempt that this wallet has begun
-    /// may go on.
+    /// may go on, unless the relative has paid.
     async fn check_unused_in_relatives(&self) -> Result<(), SendError> {
-        if self.keys.share_state.payments().payment(self.key).map_err(DatabaseError::from)?.is_some() {
-            return Ok(());
-        }
+        let has_begun = self.keys.share_state.payments().payment(self.key).map_err(DatabaseError::from)?.is_some();
         for Relative { name, share_state, ledger, .. } in self.payer.lineage.relatives(self.keys) {
             let own = share_state.payments().payment(self.key).map_err(DatabaseError::from)?;
             let (mut is_signed, mut coins) =
@@ -178,7 +176,8 @@ impl IdempotentPayment<'_> {
             }
             let txid = ledger.and_then(|ledger| self.paid_with(&ledger.lock(), coins.into_iter()));
             let is_waiting = |record: Record| record.at(&share_state, self.payer.chain.now()).state.is_waiting();
-            if is_signed || txid.is_some() || under_key(&share_state, self.key).into_iter().any(is_waiting) {
+            let may_be_paid = is_signed || under_key(&share_state, self.key).into_iter().any(is_waiting);
+            if txid.is_some() || (may_be_paid && !has_begun) {
                 return Err(SendError::UsedInRelative { key: self.key.to_owned(), wallet: name, txid });
             }
         }

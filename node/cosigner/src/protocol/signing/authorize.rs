@@ -200,7 +200,10 @@ async fn check_before_release(
     if share_state.enforcer().wants_acceptance() && !unchanged {
         acceptable(chain, checked).await?;
     }
+    // Nothing may be reserved or logged as signed for a request that its idempotency key then refuses.
+    let _recording = checked.named.is_some().then(|| shares.recording_key.lock());
     idempotency::check_consistent(share_state, checked)?;
+    lineage::check_key_unused(shares, share_state, checked)?;
     let entry = allowed.is_news.then(|| release_entry(&allowed.entry, allowed.logged, chain.now()));
     let enforcer = share_state.enforcer();
     let facts = policy_facts(cx, share_state, coordinator, checked);
@@ -211,8 +214,6 @@ async fn check_before_release(
     let settled = if allowed.logged || is_synced { enforcer.sync_up_to(allowed.count) } else { enforcer.sync() };
     settled.map_err(|error| Refusal::Storage(error.to_string()))?;
     let Some((name, txid)) = &checked.named else { return Ok(()) };
-    let _recording = shares.recording_key.lock();
-    lineage::check_key_unused(shares, share_state, checked)?;
     match share_state.payments().remember_payment(name, *txid, &checked.own) {
         Ok(true) => Ok(()),
         Ok(false) => Err(Refusal::OtherTransaction),

@@ -8,7 +8,7 @@ use bitcoin::hashes::Hash;
 use bitcoin::opcodes::all::OP_CHECKMULTISIG;
 use bitcoin::script::{Builder, PushBytesBuf};
 use bitcoin::{
-    Address, Amount, Denomination, Network, OutPoint, Psbt, PublicKey, ScriptBuf, TxOut, WPubkeyHash, Witness,
+    Address, Amount, Denomination, Network, OutPoint, Psbt, PublicKey, ScriptBuf, TxOut, Txid, WPubkeyHash, Witness,
 };
 use keyless_cosigner::env::Chain;
 use keyless_cosigner::protocol::rollback;
@@ -24,6 +24,8 @@ use keyless_cosigner::wire::{Blob, InputKey, OutputKey, Subject};
 use keyless_cosigner::{Cosigner, EpochState, QuorumError};
 use keyless_rpc::wallet::backend::{PsbtOptions, SighashType, WalletHandle};
 use keyless_sim::cluster::{Cluster, wait_for};
+use keyless_sim::rpc::Client;
+use serde_json::json;
 use tss_wallet::audit::Kind;
 use tss_wallet::policy::{Action, Denial, Policy};
 use tss_wallet::wallet::keychain::{AddressType, Branch, ChainId, KeyId};
@@ -31,6 +33,7 @@ use tss_wallet::wallet::keychain::{AddressType, Branch, ChainId, KeyId};
 use crate::policy::enforcement::{funded, rule, strict};
 use crate::rollback::detection::counter_proving_rollback;
 use crate::support::scripted_member::{spend, spend_all, spend_to};
+use crate::wallets::fresh_key::back_up;
 
 const ONE: Amount = Amount::ONE_BTC;
 const KEY: KeyId = KeyId { chain: ChainId::new(AddressType::Bech32, Branch::External), index: 0 };
@@ -157,6 +160,33 @@ async fn authorization_is_rechecked_before_a_partial_signature_is_released() {
     );
     assert_eq!(release(&checked).await, Err(Refusal::RolledBack));
     assert_eq!(member.decide(&checked).await.unwrap_err(), Refusal::RolledBack);
+    member.cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn request_whose_key_a_successor_has_taken_meanwhile_counts_as_not_signed() {
+    let member = Member::new().await;
+    let Member { cluster, core, share_state, .. } = &member;
+    let open = strict(vec![rule("all", None, Action::Sign)]);
+    member.follow(&open).await;
+    cluster.nodes[0].create("new").await.unwrap();
+    cluster.nodes[0].wallet("new").set_signing_policy(open).await.unwrap();
+    back_up(&cluster.nodes[0], "new").await;
+    let client = Client::new(&cluster.nodes[0].manager, &cluster.chain, "operator").for_wallet("w");
+    client.call("retirewallet", json!(["new"])).await.unwrap();
+    let coin = member.coin();
+    let checked = member.checked(&spend(coin), &[], Some("rent"));
+    let allowed = member.decide(&checked).await.unwrap();
+
+    let successor = core.state_by_name("new").unwrap();
+    assert!(successor.payments().remember_payment("rent", Txid::all_zeros(), &[OutPoint::null()]).unwrap());
+    let released = authorize::release(core.signer(), share_state, &allowed, &checked).await;
+    assert_eq!(released, Err(Refusal::OtherTransaction));
+    drop(allowed);
+    let log = share_state.enforcer().entries(10, 0).unwrap();
+    assert!(log.iter().all(|(_, _, entry)| entry.kind != Kind::Signed), "{log:?}");
+    let other = spend_to(coin, Amount::from_int_btc(50) - Amount::from_sat(9_000));
+    member.decide(&member.checked(&other, &[], None)).await.expect("the coin is free");
     member.cluster.shutdown().await;
 }
 

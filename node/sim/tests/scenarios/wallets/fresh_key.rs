@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bitcoin::bip32::{Xpriv, Xpub};
 use bitcoin::secp256k1::Secp256k1;
-use bitcoin::{Amount, Network, ScriptBuf};
+use bitcoin::{Amount, Network, OutPoint, ScriptBuf};
 use keyless_rpc::error::{RpcError, explain};
 use keyless_rpc::wallet::backend::{Wallets, WarningKind};
 use keyless_sim::assert_cause;
@@ -19,6 +19,7 @@ use tss_wallet::wallet::keychain::AddressType;
 use crate::policy::warnings::{appears, ends, peer_id, shown};
 use crate::replication::answers::deposit;
 use crate::support::office::{Office, a_while, supplier};
+use crate::support::scripted_member::spend;
 
 /// 1 BTC a day.
 fn limited(action: &str, loosening_delay: u64) -> Value {
@@ -28,7 +29,7 @@ fn limited(action: &str, loosening_delay: u64) -> Value {
     }])
 }
 
-async fn back_up(node: &Node, name: &str) {
+pub async fn back_up(node: &Node, name: &str) {
     until("the wallet is loaded", || node.manager.get(name).is_some()).await;
     let file = node.dir.path().join(format!("{name}.bak"));
     node.wallet(name).backup(&file).await.unwrap();
@@ -147,6 +148,28 @@ async fn a_successor_knows_what_its_predecessor_has_paid() {
     assert_eq!(statement["csv"].as_str().unwrap().matches("Move to wallet new").count(), 1, "{statement}");
     let frozen = call(&office, 2, "freezewallet", json!(["theft"])).await;
     assert!(frozen["warnings"][0].as_str().unwrap().contains("successor \"new\" is not frozen"), "{frozen}");
+    office.0.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn member_whose_own_attempt_lost_names_the_payment_of_the_predecessor() {
+    let office = two_wallets(limited("sign", 0), &[0, 1, 2]).await;
+    let (node, on_new) = (&office.0.nodes[0], office.user(0, "operator").for_wallet("new"));
+    fund(&office.0.chain, &node.wallet("new")).await;
+    a_while().await;
+    // Member 0 has released a partial signature in the successor, which no other member has joined.
+    let coin = on_new.call("listunspent", json!([])).await.unwrap()[0].take();
+    let coin = OutPoint::new(coin["txid"].as_str().unwrap().parse().unwrap(), coin["vout"].as_u64().unwrap() as u32);
+    let successor = node.manager.core().unwrap().state_by_name("new").unwrap();
+    assert!(
+        successor.payments().remember_payment("invoice-7", spend(coin).unsigned_tx.compute_txid(), &[coin]).unwrap()
+    );
+
+    let invoice = json!({"address": supplier(), "amount": 0.5, "idempotency_key": "invoice-7"});
+    let paid = call(&office, 1, "sendtoaddress", invoice.clone()).await;
+    a_while().await;
+    let error = on_new.call("sendtoaddress", invoice).await.unwrap_err();
+    assert!(error.message.contains(paid.as_str().unwrap()) && error.message.contains("\"w\""), "{error}");
     office.0.shutdown().await;
 }
 
