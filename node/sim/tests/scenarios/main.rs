@@ -92,6 +92,7 @@ mod policy {
     pub mod enforcement;
     pub mod freeze;
     pub mod health;
+    pub mod mempool_conflicts;
     pub mod operator_visibility;
     pub mod refusal_coverage;
     pub mod request_validation;

@@ -2,13 +2,16 @@
 
 use std::time::Duration;
 
+use keyless_cosigner::wire::Message;
 use keyless_cosigner::wire::course::Ending;
+use keyless_p2p::cosigners::memory::Fate;
 use keyless_sim::assert_cause;
 use keyless_wallet::errors::WaitError;
 use serde_json::{Value, json};
 
 use crate::reshare::missed_membership_change::name;
 use crate::support::office::{Office, a_while, supplier};
+use crate::support::scripted_member::message;
 
 /// Takes a coin that a waiting payment holds, through the last member.
 async fn spend_coins_of(office: &Office, question: &Value) {
@@ -25,6 +28,82 @@ async fn sign_only_small_payments(office: &Office) {
     for member in 0..3 {
         office.set_policy(member, json!({"rules": rules})).await;
     }
+}
+
+/// The member hears of other members' answers only from a coordinator's requests.
+fn withhold_facts_from(office: &Office, member: usize) {
+    let peer = office.0.nodes[member].options.identity.peer_id();
+    office.0.hub.set_rule(move |from, to, bytes| match message(from, to, bytes) {
+        Some((_, Message::Replicate(_) | Message::Replicated(_))) if *to == peer => Fate::Drop,
+        _ => Fate::Deliver,
+    });
+}
+
+/// Approves a request while the member's share is locked, so that it signs only after `walletpassphrase`.
+async fn approve_while_locked(office: &Office, member: usize, id: &Value) {
+    office.call(member, "encryptwallet", json!(["words"])).await;
+    office.call(member, "approvesigning", json!([id])).await;
+}
+
+#[keyless_sim::test]
+async fn a_signer_that_missed_a_rejection_hears_of_it_from_the_coordinator() {
+    let office = Office::new(["ask", "sign", "sign"]).await;
+    let pay = |fee_rate| json!({"address": supplier(), "amount": 2, "fee_rate": fee_rate, "wait": false});
+    withhold_facts_from(&office, 2);
+    office.call(0, "sendtoaddress", pay(2)).await;
+    office.reject(0).await;
+    a_while().await;
+    let rejecter = office.0.nodes[0].options.identity.peer_id();
+    office.0.hub.detach(&rejecter);
+    office.call(1, "sendtoaddress", pay(9)).await;
+    assert_eq!(office.releases().await, [0, 0, 0]);
+    let id = office.call(2, "listpendingapprovals", json!({"peek": true})).await[0]["id"].take();
+
+    // The question has named the rejection, so its late record is no news.
+    office.0.hub.clear_rule();
+    office.0.hub.attach(&rejecter);
+    a_while().await;
+    assert!(office.call(2, "approvesigning", json!([id])).await["asked_again"].is_null());
+    office.listed(&id, "paid").await;
+    office.0.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn an_approver_that_missed_the_rejection_of_its_request_is_asked_again() {
+    let office = Office::new(["sign", "ask", "ask"]).await;
+    withhold_facts_from(&office, 1);
+    office.send(0, &office.draft(&[], 2).await).await;
+    let id = office.question(1).await["id"].take();
+    approve_while_locked(&office, 1, &id).await;
+    office.reject(2).await;
+    a_while().await;
+    office.call(1, "walletpassphrase", json!(["words", 3_600])).await;
+    assert_eq!(office.releases().await, [0, 0, 0]);
+    assert_eq!(office.question(1).await["id"], id);
+    office.0.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn an_approval_is_asked_for_again_when_an_earlier_rejection_of_the_invoice_arrives_late() {
+    let office = Office::new(["sign", "ask", "ask"]).await;
+    let coins = office.list(0, "listunspent").await;
+    office.send(0, &office.draft(&[&coins[0]], 2).await).await;
+    a_while().await;
+    let rejecter = office.0.nodes[2].options.identity.peer_id();
+    office.0.hub.detach(&rejecter);
+    let first = office.reject(2).await;
+    office.0.chain.jump_clock(Duration::from_secs(5));
+    office.send(0, &office.draft(&[&coins[1]], 2).await).await;
+    a_while().await;
+    let questions = office.list(1, "listpendingapprovals").await;
+    let second = &questions.iter().find(|question| question["id"] != first).unwrap()["id"];
+    approve_while_locked(&office, 1, second).await;
+    office.0.hub.attach(&rejecter);
+    a_while().await;
+    office.call(1, "walletpassphrase", json!(["words", 3_600])).await;
+    assert_eq!(office.releases().await, [0, 0, 0]);
+    assert!(office.list(1, "listpendingapprovals").await.iter().any(|question| question["id"] == *second));
+    office.0.shutdown().await;
 }
 
 #[keyless_sim::test]

@@ -11,9 +11,9 @@ use bitcoin::{
     Address, Amount, Denomination, Network, OutPoint, Psbt, PublicKey, ScriptBuf, TxOut, Txid, WPubkeyHash, Witness,
 };
 use keyless_cosigner::env::Chain;
-use keyless_cosigner::protocol::rollback;
 use keyless_cosigner::protocol::signing::authorize::{self, Allowed};
 use keyless_cosigner::protocol::signing::finished;
+use keyless_cosigner::protocol::{idempotency, rollback};
 use keyless_cosigner::schema::approval::{Approval, Payment};
 use keyless_cosigner::share::leases::MAX_REPORTED;
 use keyless_cosigner::validate::facts;
@@ -29,6 +29,7 @@ use serde_json::json;
 use tss_wallet::audit::Kind;
 use tss_wallet::policy::{Action, Denial, Policy};
 use tss_wallet::wallet::keychain::{AddressType, Branch, ChainId, KeyId};
+use tss_wallet::{Epoch, MemberId, PublicKeys, Roster, Split};
 
 use crate::policy::enforcement::{funded, rule, strict};
 use crate::rollback::detection::counter_proving_rollback;
@@ -187,6 +188,52 @@ async fn request_whose_key_a_successor_has_taken_meanwhile_counts_as_not_signed(
     assert!(log.iter().all(|(_, _, entry)| entry.kind != Kind::Signed), "{log:?}");
     let other = spend_to(coin, Amount::from_int_btc(50) - Amount::from_sat(9_000));
     member.decide(&member.checked(&other, &[], None)).await.expect("the coin is free");
+    member.cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn members_that_leave_together_sign_under_a_key_only_for_a_payer_that_stays() {
+    let member = Member::new().await;
+    let share_state = &member.share_state;
+    let [me, second, third] = [0, 1, 2].map(|node| MemberId(member.cluster.nodes[node].options.identity.public_key()));
+    let newcomers = [MemberId([61; 32]), MemberId([62; 32])];
+    let agree_to = |epoch, members: [MemberId; 3]| {
+        let roster = Roster::new(2, members.to_vec(), Split::Refused).unwrap();
+        let keys = PublicKeys { epoch: Epoch(epoch), roster, ..share_state.public().as_ref().clone() };
+        share_state.store().put_leaving(&keys).unwrap();
+    };
+    let admit =
+        |payer, key| idempotency::admit(share_state, &payer, &member.checked(&spend(member.coin()), &[], Some(key)));
+
+    agree_to(0, [third, newcomers[0], newcomers[1]]);
+    assert_eq!(admit(second, "an attempt at an epoch that has begun is over"), Ok(()));
+    agree_to(1, [second, third, newcomers[0]]);
+    assert_eq!(admit(me, "every other signer stays, and remembers"), Ok(()));
+    agree_to(1, [third, newcomers[0], newcomers[1]]);
+    assert_eq!(admit(third, "the payer stays, and remembers"), Ok(()));
+    let refused = admit(second, "both signers leave");
+    assert!(matches!(&refused, Err(Refusal::Failed(why)) if why.contains("a member that stays")), "{refused:?}");
+    member.cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn log_names_the_rule_that_came_closest() {
+    let member = Member::new().await;
+    member.follow(&strict(vec![rule("small", Some(ONE), Action::Sign)])).await;
+    member.decide(&member.checked(&spend(member.coin()), &[], None)).await.unwrap_err();
+    let (_, detail) = member.logged();
+    assert!(detail.contains("\"small\" comes closest") && detail.contains("is above 1.00 BTC"), "{detail}");
+    member.cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn operator_is_told_that_a_transaction_may_sign_an_unknown_text() {
+    let member = Member::new().await;
+    member.follow(&Policy { messages: true, ..strict(vec![rule("all", None, Action::Ask)]) }).await;
+    let mut checked = member.checked(&spend(member.coin()), &[], None);
+    checked.spend.as_mut().unwrap().may_sign_text = true;
+    assert_eq!(member.decide(&checked).await.unwrap_err(), Refusal::NeedsApproval);
+    assert!(member.question(&checked).details.has_unknown_text);
     member.cluster.shutdown().await;
 }
 

@@ -11,8 +11,6 @@ use bitcoin::transaction::{self, InputWeightPrediction, predict_weight};
 use bitcoin::{
     Amount, Network, OutPoint, Psbt, PublicKey, ScriptBuf, Transaction, TxIn, TxOut, Txid, Witness, secp256k1,
 };
-use keyless_cosigner::env::Chain;
-use keyless_cosigner::validate::facts;
 use keyless_cosigner::validate::request::{
     Checked, ImportedKeySet, LEASE_WINDOW, MAX_HASHED_BYTES, MAX_ITEMS, MAX_TEXT_BYTES, Own, check,
 };
@@ -39,11 +37,11 @@ pub struct Member {
     pub keys: Keychains,
     pub imported: Vec<secp256k1::PublicKey>,
     pub chain: FakeChain,
-    marks: Vec<(ChainId, u32)>,
+    pub marks: Vec<(ChainId, u32)>,
 }
 
 impl Member {
-    fn new() -> Self {
+    pub fn new() -> Self {
         Self::on(Network::Regtest)
     }
 
@@ -68,7 +66,7 @@ impl Member {
         OutPoint::new(self.chain.mine(script)[0].compute_txid(), 0)
     }
 
-    fn check(&self, psbt: &Psbt, inputs: &[InputKey], change: &[OutputKey]) -> Result<Checked, Refusal> {
+    pub fn check(&self, psbt: &Psbt, inputs: &[InputKey], change: &[OutputKey]) -> Result<Checked, Refusal> {
         self.part(psbt, inputs, change, inputs.len() as u32)
     }
 
@@ -517,31 +515,6 @@ fn legacy_sighash_work_is_bounded() {
         member.part(&psbt, &named, &[], 1).map(drop)
     };
     assert_eq!([script.to_p2sh(), script.to_p2wsh()].map(with), [Err(why), Ok(())]);
-}
-
-#[test]
-fn redirecting_a_coin_spent_in_the_mempool_is_detected() {
-    let (member, key) = (Member::new(), key(AddressType::Bech32, 0));
-    let coins = [(); 3].map(|()| member.coin(&member.script(key)));
-    let (paid, other) = (burn_output(ONE), TxOut { value: ONE, script_pubkey: ScriptBuf::new_op_return([1]) });
-    let mut first = spending(&coins[1..], vec![paid.clone(), burn_output(FEE)]).unsigned_tx;
-    first.input.iter_mut().for_each(|input| input.witness.push([1]));
-    member.chain.submit(&first, false).unwrap();
-    let redirected = |outputs: &[&TxOut], sighash| {
-        let psbt = spending(&coins, outputs.iter().copied().cloned().collect());
-        let inputs = [0, 1, 2].map(|input| InputKey { input, key, sighash });
-        facts::facts(&member.chain, tss_wallet::MemberId([1; 32]), &member.check(&psbt, &inputs, &[]).unwrap())
-            .redirected
-    };
-    assert_eq!(redirected(&[&burn_output(FEE), &paid], 1), None, "a higher fee");
-    for outputs in [&[&other][..], &[&paid], &[&paid, &other], &[&paid, &paid], &[&burn_output(ONE * 2)]] {
-        assert_eq!(redirected(outputs, 1), Some(coins[1]), "{outputs:?}");
-    }
-    assert_eq!(
-        redirected(&[&paid, &burn_output(FEE)], 2),
-        Some(coins[1]),
-        "whoever has these signatures chooses the outputs"
-    );
 }
 
 #[test]

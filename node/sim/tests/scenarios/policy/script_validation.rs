@@ -12,11 +12,11 @@ use keyless_cosigner::validate::request::{Checked, check};
 use keyless_cosigner::wire::refusal::Refusal;
 use keyless_cosigner::wire::script_input::{ScriptInput, SpendPath};
 use keyless_cosigner::wire::{Blob, OutputKey, Subject};
-use tss_wallet::MemberId;
 use tss_wallet::keys::{ChildStep, ImportedKeyRef, KeyRef};
 use tss_wallet::policy::{self, Action, Denial, Facts, Limit, Policy, SpendBook, Verdict};
 use tss_wallet::sign::any_key::{AnyKeyItem, SignMethod};
 use tss_wallet::wallet::keychain::{AddressType, Branch, ChainId, KeyId};
+use tss_wallet::{MemberId, proof};
 
 use crate::policy::enforcement::{rule, strict};
 use crate::policy::request_validation::{COIN, FEE, Member, ONE, burn_output, key, spending};
@@ -366,4 +366,20 @@ fn the_signet_policy_signs_blocks_and_no_payment() {
         let payment = verdict(&policy, case.check(&member, key).unwrap());
         assert_eq!(payment, Verdict::Refuse(Denial::Fee { fee: FEE.to_sat(), cap: 0 }));
     }
+}
+
+#[test]
+fn a_proof_states_its_coins_and_a_key_that_signs_by_the_other_scheme() {
+    let (member, id) = (member(), key(AddressType::Bech32m, 1));
+    let taproot_key = PublicKey::new(member.keys.derive(id).unwrap().public_key);
+    let script = ScriptBuf::new_p2wpkh(&taproot_key.wpubkey_hash().unwrap());
+    let parent = proof::to_spend(&script, "ours");
+    let mut psbt = Psbt::from_unsigned_tx(proof::to_sign(&parent, &[member.coin(&script)])).unwrap();
+    proof::set_text(&mut psbt, "ours".into());
+    psbt.inputs[0].witness_utxo = Some(parent.output[0].clone());
+    psbt.inputs[0].non_witness_utxo = Some(parent);
+    let inputs =
+        [0, 1].map(|input| ScriptInput { input, key: KeyRef::Generated(id), path: SpendPath::Ecdsa, sighash: 1 });
+    let checked = check(member.own(), &request(&psbt, &inputs, &[]), None).unwrap();
+    assert_eq!((checked.crossing, checked.proof.map(|proof| proof.amount)), (Some(0), Some(COIN)));
 }

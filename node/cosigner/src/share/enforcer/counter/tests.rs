@@ -83,3 +83,11 @@ fn paused_writes_hold_the_lock_and_an_unchanged_counter_is_not_written() {
     assert_eq!(enforcer.change_counter(|_| 7).unwrap(), 7);
     assert_eq!(disk.get(OWN_COUNTER), None);
 }
+
+#[test]
+fn a_change_that_shows_no_lost_writes_leaves_the_policy_trusted() {
+    let disk = Scratch::new();
+    let enforcer = disk.open();
+    enforcer.change_counter(|counter| counter.outlives = Some(LATER)).unwrap();
+    assert!(!enforcer.is_policy_unconfirmed() && !disk.open().is_policy_unconfirmed());
+}

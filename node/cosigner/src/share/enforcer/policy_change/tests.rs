@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 
 use bitcoin::Amount;
-use tss_wallet::policy::{CrossScheme, Limit};
+use tss_wallet::policy::{CrossScheme, Limit, REGISTERED_DESCRIPTORS};
 
 use super::*;
 use crate::error::state::GuardError;
@@ -206,7 +206,9 @@ fn the_rows_of_released_versions_are_read_and_replaced() {
     let first = restricted(capped(2, 0));
     let plain = VersionedPolicy { version: 1, policy: Some(first.policy.clone()) };
     let row = postcard::to_allocvec(&plain.with(&first.restrictions)).unwrap();
-    opened(vec![(RESTRICTED_POLICY, row)]).assert_has(&first, None);
+    opened(vec![(RESTRICTED_POLICY, row.clone())]).assert_has(&first, None);
+    let newer = postcard::to_allocvec(&VersionedPolicy { version: 2, policy: Some(capped(1, 0).policy) }).unwrap();
+    opened(vec![(RESTRICTED_POLICY, row), (POLICY, newer)]).assert_has(&capped(1, 0), None);
 
     let next = PolicyRow::new(2, capped(3, DELAY));
     let scheduled = ScheduledPolicy { effective: DUE, description: String::new(), next };
@@ -227,6 +229,17 @@ fn a_policy_that_an_earlier_release_has_set_replaces_the_other_rows() {
         member.enforcer = member.disk.open();
         member.assert_has(&capped(1, 0), None);
     }
+}
+
+#[test]
+fn the_list_of_registered_descriptors_outlasts_each_policy() {
+    let member = Member::with(&capped(2, 0));
+    for descriptors in [vec!["first".to_owned()], vec!["second".to_owned()], Vec::new()] {
+        let mut policy = capped(2, 0);
+        policy.extensions.descriptors = descriptors;
+        member.change(&policy, NOW);
+    }
+    assert_eq!(member.disk.get(REGISTERED_DESCRIPTORS), Some(b"first\nsecond".to_vec()));
 }
 
 #[test]
