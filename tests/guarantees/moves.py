@@ -20,6 +20,18 @@ def unretired(company: Company) -> list[str]:
     return [name for name in NAMES if not company.members[name].has_retired]
 
 
+def asked_about_moves(company: Company) -> list[str]:
+    """A member that has not retired the wallet sees an ordinary payment. One whose partial signature went to an unfinished payment
+    sees that payment cancelled.
+    """
+
+    def has_signed_in_vain(name: str) -> bool:
+        entries = company.call(name, "getauditlog", 1000, wallet=FIRST)
+        return any(entry["outcome"] == "share" and entry["txid"] not in company.quorum.chain.txs for entry in entries)
+
+    return [name for name in company.present if not company.members[name].has_retired or has_signed_in_vain(name)]
+
+
 def create_successor(company: Company, has_fallback: bool) -> None:
     """Customers pay it at once, so that it could pay any invoice a second time."""
     quorum, name = company.quorum, company.choose(NAMES)
@@ -50,10 +62,10 @@ def record_move(company: Company, tx: Tx, what: str) -> None:
 
 
 def move(company: Company) -> None:
-    """A member that has not retired the wallet sees an ordinary payment, which its operator may have to approve."""
     name, max_inputs = upkeep.someone_able(company, retired(company)), company.choose((1, 2, 100, 100))
     with company.step(f"{name} moves up to {max_inputs} coins"):
-        tx = upkeep.carry_out(company, name, FIRST, "movecoins", unretired(company), max_inputs=max_inputs, fee_rate=20)
+        asked = asked_about_moves(company)
+        tx = upkeep.carry_out(company, name, FIRST, "movecoins", asked, max_inputs=max_inputs, fee_rate=20)
     if tx:
         record_move(company, tx, "move")
         if company.chance(0.6):
@@ -63,7 +75,7 @@ def move(company: Company) -> None:
 def bump(company: Company, move: Tx) -> None:
     name = company.choose(company.present)
     with company.step(f"{name} bumps the move {move.txid[:8]}"):
-        tx = upkeep.carry_out(company, name, FIRST, "bumpfee", unretired(company), txid=move.txid, fee_rate=80)
+        tx = upkeep.carry_out(company, name, FIRST, "bumpfee", asked_about_moves(company), txid=move.txid, fee_rate=80)
     assert tx
     record_move(company, tx, "bump" if company.members[name].has_retired else "bump-by-unretired-member")
 
