@@ -2,9 +2,11 @@
 """Turns t Keyless backups into a request for bitcoind's importdescriptors.
 
     recover.py OUT BACKUP...
+    recover.py OUT FOLDER...
 
 A second reader of node/docs/reference/backup-format.md, for the day when keyless-recover does not run. It needs PyNaCl
-(Debian: python3-nacl), and asks for passphrases. It is not constant-time: run it offline, and move the coins afterwards.
+(Debian: python3-nacl), and asks for passphrases. For a folder of encrypted backups it asks for the recovery key's words on one
+line, and also needs python3-mnemonic. It is not constant-time: run it offline, and move the coins afterwards.
 """
 
 import getpass
@@ -17,10 +19,13 @@ import re
 import sys
 from collections.abc import Callable
 from dataclasses import dataclass
+from pathlib import Path
 from typing import TypeVar
 
+from nacl import bindings
 from nacl.bindings import crypto_aead_xchacha20poly1305_ietf_decrypt as decrypt
 from nacl.exceptions import CryptoError
+from nacl.public import PrivateKey, SealedBox
 from nacl.pwhash import argon2id
 
 P = 2**256 - 2**32 - 977
@@ -126,7 +131,12 @@ def read_leaf(path: str, wallet: bytes, rows: dict[int, dict[bytes, bytes]]) -> 
     return f"and_v(v:{signers},older({blocks}))"
 
 
-def read_member(path: str, files: dict[bytes, bytes], rows: dict[int, dict[bytes, bytes]]) -> Member:
+def ask_secret(question: str) -> str:
+    return getpass.getpass(question) if sys.stdin.isatty() else input()
+
+
+def read_member(path: str, files: dict[bytes, bytes], rows: dict[int, dict[bytes, bytes]], unsealed: dict[bytes, bytes]) -> Member:
+    """`unsealed` has the plaintext of a share by its member, if an encrypted backup has given that."""
     row = Postcard(rows[1][b"active/public"])
     wallet, epoch, network, threshold = row.read(32), row.number(), row.number(), row.number()
     members, _absent, _left = row.fixed(32), row.blob(), row.fixed(32)
@@ -139,8 +149,10 @@ def read_member(path: str, files: dict[bytes, bytes], rows: dict[int, dict[bytes
     records = row.each(row.blob) if has_imports else []
 
     header, ciphertext = rows[1][b"active/share"][:57], rows[1][b"active/share"][57:]
-    if header[4]:
-        typed = getpass.getpass(f"Passphrase of {path}: ") if sys.stdin.isatty() else input()
+    if unsealed:
+        seal_key = bytes(32)
+    elif header[4]:
+        typed = ask_secret(f"Passphrase of {path}: ")
         memory, passes = int.from_bytes(header[5:9], "big"), int.from_bytes(header[9:13], "big")
         seal_key = argon2id.kdf(32, typed.encode(), header[17:33], passes, 1024 * memory)
     else:
@@ -148,7 +160,7 @@ def read_member(path: str, files: dict[bytes, bytes], rows: dict[int, dict[bytes
     for position, member in enumerate(members):
         try:
             context = tagged_hash(b"keyless/seal/v1", header, wallet, member, b"share/%d" % epoch)
-            plain = decrypt(ciphertext, context, header[33:], seal_key)
+            plain = unsealed.get(member) or decrypt(ciphertext, context, header[33:], seal_key)
         except CryptoError:
             continue
         end, shares = len(plain) - 32 * len(imported), {}
@@ -166,9 +178,7 @@ def read_member(path: str, files: dict[bytes, bytes], rows: dict[int, dict[bytes
     sys.exit(f"{path}: the share does not open. Is the passphrase right?")
 
 
-def read_backup(path: str) -> list[Member]:
-    with open(path, "rb") as file:
-        data = file.read()
+def read_backup(path: str, data: bytes, unsealed: dict[bytes, bytes]) -> list[Member]:
     if data[:8] not in (b"KLBACK01", b"KLBACK02") or sha256(data[40:]) != data[8:40]:
         sys.exit(f"{path}: this is no Keyless backup, or a damaged one")
     body = Postcard(data[40:])
@@ -181,7 +191,97 @@ def read_backup(path: str) -> list[Member]:
         sys.exit(f"{path}: a newer Keyless wrote it. Use the recover.py of that release")
     if b"active/public" not in parts[0][2][1]:
         sys.exit(f"{path}: it holds no key share")
-    return [read_member(path, files, rows) for _, files, rows in parts]
+    return [read_member(path, files, rows, unsealed if len(parts) == 1 else {}) for _, files, rows in parts]
+
+
+@dataclass
+class Encrypted:
+    path: Path
+    stream_key: bytes
+    stream_start: int
+    wallet: bytes
+    name: str
+    member: bytes
+    epoch: int
+    statement: bytes
+    threshold: int
+    created: int
+    share: bytes
+
+
+def ask_recovery_key(folder: str) -> PrivateKey:
+    try:
+        from mnemonic import Mnemonic
+    except ImportError:
+        sys.exit("the words need BIP39's word list. Install python3-mnemonic, or run: pip install mnemonic")
+    english = Mnemonic("english")
+    words = [english.expand_word(word) for word in re.findall("[a-z]+", ask_secret(f"The 24 words for {folder}: ").lower())]
+    if len(words) != 24 or not english.check(" ".join(words)):
+        sys.exit(f"{folder}: these are not the 24 words of a recovery key. Compare them with the paper")
+    return PrivateKey(bytes(english.to_entropy(words)))
+
+
+def open_encrypted(path: Path, key: PrivateKey) -> Encrypted:
+    with path.open("rb") as file:
+        if file.read(16) != b"KLCRYPT1" + sha256(bytes(key.public_key))[:8]:
+            raise CryptoError("it is encrypted to another recovery key, or in another format")
+        box = Postcard(SealedBox(key).decrypt(file.read(int.from_bytes(file.read(4), "big"))))
+        stream_start = file.tell()
+    stream_key, wallet, name, member = box.read(32), box.read(32), box.blob().decode(), box.read(32)
+    _member_name = box.number() and box.blob()
+    epoch, statement, threshold, created = box.number(), box.read(32), box.number(), box.number()
+    _cosigners, share = box.each(box.blob), box.blob() if box.number() else b""
+    return Encrypted(path, stream_key, stream_start, wallet, name, member, epoch, statement, threshold, created, share)
+
+
+def decrypt_stream(backup: Encrypted) -> bytes:
+    state, messages, tag = bindings.crypto_secretstream_xchacha20poly1305_state(), [], 0
+    with backup.path.open("rb") as file:
+        file.seek(backup.stream_start)
+        bindings.crypto_secretstream_xchacha20poly1305_init_pull(state, file.read(24), backup.stream_key)
+        while tag != bindings.crypto_secretstream_xchacha20poly1305_TAG_FINAL:
+            message, tag = bindings.crypto_secretstream_xchacha20poly1305_pull(state, file.read(65_536 + 17))
+            messages.append(message)
+    return b"".join(messages)
+
+
+def read_folder(folder: str) -> list[Encrypted]:
+    """The intact backups that the operator's words open."""
+    key, backups = ask_recovery_key(folder), []
+    for path in sorted(Path(folder).glob("*.enc")):
+        try:
+            backup = open_encrypted(path, key)
+            decrypt_stream(backup)
+            backups.append(backup)
+        except CryptoError as error:
+            print(f"{path} is left out, because it is damaged or another key's: {error}", file=sys.stderr)
+    return backups or sys.exit(f"{folder}: these words open no backup there. Use the words of that folder's operator")
+
+
+def read_folders(folders: list[str]) -> list[list[Member]]:
+    """For each wallet, the members' newest backups of the latest epoch that enough of them have."""
+    backups = [backup for folder in folders for backup in read_folder(folder)]
+    shares = {(backup.statement, backup.member): backup.share for backup in backups if backup.share}
+    epochs: dict[bytes, dict[bytes, Encrypted]] = {}
+    for backup in sorted(backups, key=lambda backup: (backup.epoch, backup.created)):
+        epochs.setdefault(backup.statement, {})[backup.member] = backup
+    wallets = {one.wallet: list(found.values()) for found in epochs.values() for one in found.values() if len(found) >= one.threshold}
+    for name in {backup.name for backup in backups if backup.wallet not in wallets}:
+        print(f"The wallet {name!r} is left out: too few of the folders have a backup of the same epoch.", file=sys.stderr)
+
+    def read(backup: Encrypted) -> list[Member]:
+        share = shares.get((backup.statement, backup.member))
+        return read_backup(str(backup.path), decrypt_stream(backup), {backup.member: share} if share else {})
+
+    return [[member for backup in found for member in read(backup)] for found in wallets.values()]
+
+
+def read_files(paths: list[str]) -> list[Member]:
+    read = [(path, member) for path in paths for member in read_backup(path, Path(path).read_bytes(), {})]
+    for path, member in read:
+        if member.public != read[0][1].public:
+            sys.exit(f"{path}: it is of another wallet or epoch than {paths[0]}")
+    return [member for _, member in read]
 
 
 def interpolate(key: bytes, shares: dict[int, int]) -> int:
@@ -266,25 +366,29 @@ def requests(members: list[Member], secrets: dict[bytes, int]) -> list[dict[str,
     return result
 
 
+def reconstruct(backups: list[Member]) -> dict[bytes, int]:
+    wallet, members = backups[0], {member.index: member for member in backups}
+    if len(members) < wallet.threshold:
+        sys.exit(f"the keys need the backups of {wallet.threshold} members, and these are of {len(members)}")
+    return {key: interpolate(key, {index: member.shares[key] for index, member in members.items()}) for key in wallet.shares}
+
+
 def main() -> None:
     if len(sys.argv) < 3:
         sys.exit(__doc__)
-    read = [(path, member) for path in sys.argv[2:] for member in read_backup(path)]
-    wallet, members = read[0][1], {member.index: member for _, member in read}
-    for path, member in read:
-        if member.public != wallet.public:
-            sys.exit(f"{path}: it is of another wallet or epoch than {sys.argv[2]}")
-    if len(members) < wallet.threshold:
-        sys.exit(f"the keys need the backups of {wallet.threshold} members, and these are of {len(members)}")
-    secrets = {key: interpolate(key, {index: member.shares[key] for index, member in members.items()}) for key in wallet.shares}
-    backups = [member for _, member in read]
-    text = json.dumps(requests(backups, secrets))
+    inputs = sys.argv[2:]
+    wallets = read_folders(inputs) if all(map(os.path.isdir, inputs)) else [read_files(inputs)]
+    if not wallets:
+        sys.exit("no wallet has enough backups. Add another operator's folder")
+    text = json.dumps([request for backups in wallets for request in requests(backups, reconstruct(backups))])
     with open(os.open(sys.argv[1], os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "w") as out:
         print(text, file=out)
-    print(f"Wrote the private keys to {sys.argv[1]}. Import them into a bitcoind with -keypool={wallet.extra_addresses}.")
-    if balances := [[row.number() for _ in range(5)] for row in ledger_rows(backups, b"backup-balance")]:
-        height, _time, *amounts = max(balances)
-        print(f"Balance at the time of the backup (block {height}): {sum(amounts) / 1e8:.8f} BTC, pending and immature included.")
+    keypool = max(backups[0].extra_addresses for backups in wallets)
+    print(f"Wrote the private keys to {sys.argv[1]}. Import them into a bitcoind with -keypool={keypool}.")
+    for backups in wallets:
+        if balances := [[row.number() for _ in range(5)] for row in ledger_rows(backups, b"backup-balance")]:
+            height, _time, *amounts = max(balances)
+            print(f"Balance at the time of the backup (block {height}): {sum(amounts) / 1e8:.8f} BTC, pending and immature included.")
     print('Move the coins as the guide "If Keyless is gone" says. Destroy the file only when getbalances shows nothing left.')
 
 

@@ -89,6 +89,6 @@ block standby-member standby=1 | configure carol
 start carol
 eventually sees carol 1
 holds carol '.health.can_sign | not' -rpcwallet=vault2 getquoruminfo
-on carol run lost-member suspendcosigner keyless-cli 'keyless-cli -rpcwallet=vault2'
+on carol run lost-member suspendinallwallets
 eventually holds carol .health.can_sign -rpcwallet=vault2 getquoruminfo
 cli carol -rpcwallet=vault2 sendtoaddress $stranger 0.1

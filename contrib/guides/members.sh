@@ -1,9 +1,16 @@
-# The commands of changing-members.md, and those of networking.md that change the list of co-signers.
+# The commands of emergency-stop.md and changing-members.md, and those of networking.md that change the list of co-signers.
 # shellcheck source=contrib/guides/common.bash
 . "$(dirname "$0")/common.bash"
 
 new_quorum
-on alice run changing-members 'keyless-cli refreshshares'
+on alice run emergency-stop freezeallwallets
+for member in alice bob carol; do
+    eventually holds $member '.health.state == "frozen"' getquoruminfo
+done
+for member in alice bob carol; do on $member inline emergency-stop 'keyless-cli unfreezeallwallets'; done
+pays bob
+
+on alice run changing-members 'keyless-cli refreshallwallets'
 settled 1 alice bob carol
 
 new_member dave

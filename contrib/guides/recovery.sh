@@ -8,13 +8,22 @@ cli alice encryptwallet secret
 on alice run backups 'keyless-cli backupwallet' <<<secret
 holds alice .backup_verified getquoruminfo
 
-# A new machine takes the place of alice, from her backup.
+# The second wallet is unloaded wherever it appears, so that the guides' calls need no -rpcwallet.
+put_wages_away() {
+    eventually cli "$1" unloadwallet wages false
+}
+cli alice createwallet wages
+cli alice -rpcwallet=wages backupwallet "$work/mnt/usb/keyless/wages-epoch0.bak"
+for member in bob carol; do put_wages_away $member; done
+
+# A new machine takes the place of alice, from her backups.
 stop alice
-new_node restored
-# The second line is for an encrypted backup.
-on restored run lost-member 'type passphrase=' 'keyless-cli restorewallet' '#' <<<passphrase=secret
-cli restored setupcosigner alice 127.0.0.1:0
+new_member restored alice
 for member in bob carol; do cli restored addcosigner "$(code $member)"; done
+on restored run lost-member restoreallwallets <<<secret | jq -e '.remaining == ["wages"]'
+# That backup has no passphrase.
+on restored run lost-member restoreallwallets </dev/null | jq -e .complete
+put_wages_away restored
 eventually sees restored 2
 cli restored walletpassphrase secret 600
 cli bob addnode 127.0.0.1:20041 onetry
@@ -26,11 +35,12 @@ stop carol
 new_member successor carol
 cli successor addnode 127.0.0.1:20041 onetry
 for member in restored bob; do
-    on $member run lost-member replacemember 'keyless-cli recovershare' '#' \
+    on $member run lost-member replaceinallwallets 'keyless-cli recoverallwallets' '#' \
         '<code of the new machine>' "$(code successor)" '<its fingerprint>' "$(get successor .fingerprint getcosignerinfo)" >$member.json
 done
-on successor run lost-member replacemember 'keyless-cli replacemember' '#' '<line 1>' "$(jq -r .line restored.json)" \
-    '<line 2>' "$(jq -r .line bob.json)" '<wallet fingerprint>' "$(jq -r .wallet_fingerprint bob.json)"
+on successor run lost-member replaceinallwallets 'keyless-cli replaceinallwallets' '#' '<line 1>' "$(jq -r .line restored.json)" \
+    '<line 2>' "$(jq -r .line bob.json)" '<line fingerprint>' "$(jq -r .fingerprint bob.json)" | jq -e .complete
+put_wages_away successor
 pays successor
 
 # Then bob loses his wallet's directory.

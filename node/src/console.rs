@@ -1,5 +1,7 @@
 //! The web console's options, `-ui`, `-uibind`, `-uiorigin` and `-uitls*`, and the RPC server as the console sees it.
 
+mod switch;
+
 use std::fmt::Display;
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -16,12 +18,20 @@ use keyless_rpc::subnet::parse_address;
 use crate::option_error::OptionError;
 use crate::rpc_options::file_option;
 
-/// Reads the options, and warns if the console is reachable beyond loopback. `None` if the console is off.
-pub fn config(args: &Args) -> Result<Option<Config>, OptionError> {
-    let given = args.get("-uibind").filter(|_| !args.is_negated("-uibind"));
-    if !args.get_bool("-ui", given.is_some()) {
-        return Ok(None);
-    }
+pub use self::switch::Switch;
+
+fn bind_option(args: &Args) -> Option<String> {
+    args.get("-uibind").filter(|_| !args.is_negated("-uibind"))
+}
+
+/// Whether the options turn the console on. `None` if they leave that open.
+fn is_wanted(args: &Args) -> Option<bool> {
+    if args.is_set("-ui") { Some(args.get_bool("-ui", false)) } else { bind_option(args).map(|_| true) }
+}
+
+/// Reads the options, and warns if the console is reachable beyond loopback.
+fn config(args: &Args) -> Result<Config, OptionError> {
+    let given = bind_option(args);
     // The port after the co-signers' default.
     let port = address::default_port(args.chain()) + 1;
     let bind = given.map_or(Ok((Ipv4Addr::LOCALHOST, port).into()), |text| parse_bind(&text, port))?;
@@ -38,7 +48,7 @@ pub fn config(args: &Args) -> Result<Option<Config>, OptionError> {
         }
     }
     origins.iter().filter(|origin| !origin.is_https()).for_each(|origin| warn_unencrypted(args, origin));
-    Ok(Some(Config { bind, network: args.chain(), data_dir: args.datadir_net(), tls, origins }))
+    Ok(Config { bind, network: args.chain(), data_dir: args.datadir_net(), tls, origins })
 }
 
 fn warn_unencrypted(args: &Args, place: &dyn Display) {
@@ -80,7 +90,7 @@ fn parse_bind(text: &str, default_port: u16) -> Result<SocketAddr, OptionError> 
 }
 
 /// Starts the console. With `any_port`, the system chooses a port if the configured one is in use.
-pub async fn start(
+async fn start(
     mut config: Config,
     node: Arc<Backend>,
     feed: Arc<Feed>,

@@ -6,18 +6,18 @@ pub mod network;
 pub(crate) use network::CLIENT_VERSION_NUMBER;
 
 use crate::metrics::Snapshot;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Instant;
 
 use async_trait::async_trait;
 use bitcoin::{Network, TxOut, Txid};
-use keyless_console::Links;
 use keyless_kernel::{Args, Kernel, RpcCall};
 use keyless_rpc::RpcError;
 use keyless_rpc::backend::{Control, KernelRpc, ZmqNotification};
 use keyless_rpc::wallet::backend::PsbtVersion;
 
 use crate::alerts::WebhookStatus;
+use crate::console;
 use crate::metrics::metrics;
 use crate::publisher::Publisher;
 use crate::publisher::options::Wanted;
@@ -80,8 +80,7 @@ pub struct Process {
     args: Args,
     wallets: Option<Arc<WalletManager>>,
     publisher: Arc<Publisher>,
-    /// Set once the web console runs.
-    console: Arc<OnceLock<Links>>,
+    console: Arc<console::Switch>,
     regtest: Arc<Regtest>,
     webhooks: WebhookStatus,
     started: Instant,
@@ -93,7 +92,7 @@ impl Process {
         args: Args,
         wallets: Option<Arc<WalletManager>>,
         publisher: Arc<Publisher>,
-        console: Arc<OnceLock<Links>>,
+        console: Arc<console::Switch>,
         regtest: Arc<Regtest>,
         webhooks: WebhookStatus,
     ) -> Self {
@@ -148,7 +147,11 @@ impl Control for Process {
     }
 
     fn console_link(&self, user: &str) -> Option<String> {
-        Some(self.console.get()?.create(user))
+        self.console.link(user)
+    }
+
+    async fn enable_console(&self) -> Result<(), RpcError> {
+        self.console.enable().await.map_err(RpcError::misc)
     }
 
     async fn faucet(&self, payment: TxOut) -> Result<Txid, RpcError> {

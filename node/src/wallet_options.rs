@@ -8,6 +8,7 @@ use std::str::FromStr;
 use bitcoin::{Amount, Denomination, Network};
 use keyless_cosigner::embedded::Devquorum;
 use keyless_kernel::Args;
+use keyless_recovery_key::BackupKey;
 use keyless_wallet::{PassphraseFile, Roots, WalletOptions};
 use tss_wallet::MemberId;
 use tss_wallet::wallet::keychain::AddressType;
@@ -145,6 +146,7 @@ pub fn read(args: &Args, cosigning: &CosignerOptions) -> Result<WalletOptions, S
         standby: cosigning.standby,
         passphrase_files: passphrase_files(args)?,
         backup_dir: backup_dir(args),
+        backup_key: backup_key(args)?,
         allow_key_import: cosigning.allow_key_import,
         nonce_stock: cosigning.nonce_stock,
         waives_syncs: waives_syncs(args, cosigning),
@@ -157,6 +159,11 @@ pub fn read(args: &Args, cosigning: &CosignerOptions) -> Result<WalletOptions, S
 fn backup_dir(args: &Args) -> Option<PathBuf> {
     let dir = args.get("-backupdir").filter(|dir| !dir.is_empty() && !args.is_negated("-backupdir"));
     dir.map(|dir| args.datadir_net().join(dir))
+}
+
+fn backup_key(args: &Args) -> Result<Option<BackupKey>, String> {
+    let text = args.get("-backupkey").filter(|text| !text.is_empty() && !args.is_negated("-backupkey"));
+    text.map(|text| text.parse().map_err(|error| format!("Invalid -backupkey: {error}."))).transpose()
 }
 
 /// The files of `-walletpassphrasefile`, or else systemd's credential. A relative path starts at the network's data directory.

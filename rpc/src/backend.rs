@@ -73,6 +73,11 @@ pub trait Control: Send + Sync {
         None
     }
 
+    /// Turns the web console on, now and at later starts.
+    async fn enable_console(&self) -> Result<(), RpcError> {
+        Err(RpcError::misc("This node has no web console"))
+    }
+
     /// Pays from the faucet, and returns when the payment is in a block. Called only on regtest.
     async fn faucet(&self, _payment: TxOut) -> Result<Txid, RpcError> {
         Err(RpcError::misc("This node has no faucet"))

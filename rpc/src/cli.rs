@@ -12,10 +12,11 @@
 //! | `call` | credentials, address, waiting, errors of transport |
 //! | `getinfo`, `netinfo`, `quorum`, `shortcuts` | -getinfo, -netinfo, -quorum, -addrinfo, -generate, -ui |
 //! | `setup`, `approve`, `progress` | -setup, -approve, -progress, and the status line beside slow calls |
-//! | `node`, `members`, `checklist`, `passphrase`, `policy_file`, `recovery`, `format`, `terminal` | what those commands share |
+//! | `node`, `all_wallets`, `members`, `checklist`, `passphrase`, `policy_file`, `recovery`, `format`, `terminal` | what those commands share |
 //! | `audit` | -verifyauditlog, which needs no node |
 //! | `help`, `names` | -help, -version; what the program calls itself |
 
+mod all_wallets;
 mod approve;
 mod audit;
 mod call;

@@ -33,6 +33,7 @@
 //! | `prose` | members' names in errors and other sentences |
 //! | `lifecycle` | refresh, reshare and repair; suspension of members |
 //! | `replacing` | replacemember, recovershare |
+//! | `all_wallets` | freezing, suspending, replacing, refreshing and restoring in all wallets at once |
 //! | `fallback` | the terms of fallback keys; exportfallback |
 //! | `freeze` | freezewallet, unfreezewallet |
 //! | `unavailable` | what this version does not do, said plainly |
@@ -46,6 +47,7 @@ pub mod deposits;
 pub mod table;
 
 mod addresses;
+mod all_wallets;
 mod books;
 mod bumping;
 mod coins;

@@ -171,13 +171,14 @@ impl Browser {
         self.until(tab, &format!("{options}.find(option => option.text.startsWith({})).selected = true", json!(text)));
     }
 
-    fn pick(&mut self, tab: &Tab, chooser: &str, bytes: &[u8]) {
-        let file = format!(
-            "new File([Uint8Array.from(atob('{}'), byte => byte.charCodeAt())], 'file')",
-            STANDARD.encode(bytes)
-        );
+    fn pick(&mut self, tab: &Tab, chooser: &str, files: &[&[u8]]) {
+        let add = |bytes: &&[u8]| {
+            let content = format!("Uint8Array.from(atob('{}'), byte => byte.charCodeAt())", STANDARD.encode(bytes));
+            format!("picked.items.add(new File([{content}], 'file'));")
+        };
+        let additions = String::from_iter(files.iter().map(add));
         let choose = format!(
-            "(chooser => {{ const picked = new DataTransfer(); picked.items.add({file}); chooser.files = picked.files; \
+            "(chooser => {{ const picked = new DataTransfer(); {additions} chooser.files = picked.files; \
              return chooser.dispatchEvent(new Event('change', {{bubbles: true}})); }})"
         );
         self.until(tab, &format!("{choose}(document.querySelector('{chooser}'))"));
@@ -185,13 +186,18 @@ impl Browser {
 
     /// Picks a file with these bytes in the chooser for the field of this name, and waits until the field is filled.
     pub fn choose_file(&mut self, tab: &Tab, name: &str, bytes: &[u8]) {
-        self.pick(tab, &format!("[data-into={name}]"), bytes);
+        self.pick(tab, &format!("[data-into={name}]"), &[bytes]);
         self.until(tab, &format!("document.getElementsByName('{name}')[0].value"));
     }
 
     /// Picks a file with these bytes for the page's upload.
     pub fn attach(&mut self, tab: &Tab, bytes: &[u8]) {
-        self.pick(tab, "[data-upload]", bytes);
+        self.attach_all(tab, &[bytes]);
+    }
+
+    /// The same for several files.
+    pub fn attach_all(&mut self, tab: &Tab, files: &[&[u8]]) {
+        self.pick(tab, "[data-upload]", files);
     }
 
     /// Submits the form that posts to this path, and returns the response.

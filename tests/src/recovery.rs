@@ -89,11 +89,15 @@ impl OfflineMachine {
 
     /// What `contrib/recover.py` writes, or its error.
     pub fn export_by_script(&self, files: &str) -> Result<Value, String> {
+        self.export_by_script_typing(files, &format!("{}\n", self.passphrase).repeat(files.split(' ').count()))
+    }
+
+    /// [`Self::export_by_script`], with these answers to its questions.
+    pub fn export_by_script_typing(&self, files: &str, input: &str) -> Result<Value, String> {
         let manifest = PathBuf::from(std::env::var_os("CARGO_MANIFEST_DIR").expect("cargo runs the tests"));
         let script = manifest.with_file_name("contrib").join("recover.py");
         let args = [script.as_os_str(), OsStr::new("keys.json")].into_iter().chain(files.split(' ').map(OsStr::new));
-        let input = format!("{}\n", self.passphrase).repeat(files.split(' ').count());
-        let printed = self.run(&python(), &Vec::from_iter(args), &input);
+        let printed = self.run(&python(), &Vec::from_iter(args), input);
         assert_eq!(self.path("keys.json").exists(), printed.is_success, "{}", printed.stderr);
         if printed.is_success { Ok(self.take_keys()) } else { Err(printed.stderr) }
     }

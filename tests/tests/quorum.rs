@@ -1,6 +1,8 @@
 //! Three `keylessd` processes that are one wallet, beside a bitcoind that knows nothing of quorums.
 #![allow(clippy::unwrap_used, clippy::panic)]
 
+#[path = "quorum/all_wallets.rs"]
+mod all_wallets;
 #[path = "quorum/approving.rs"]
 mod approving;
 #[path = "quorum/bad_days.rs"]
@@ -11,6 +13,8 @@ mod console;
 mod cursor;
 #[path = "quorum/devnet.rs"]
 mod devnet;
+#[path = "quorum/fresh_key.rs"]
+mod fresh_key;
 #[path = "quorum/guided.rs"]
 mod guided;
 #[path = "quorum/kills.rs"]
@@ -31,6 +35,8 @@ mod policy_form;
 mod reach;
 #[path = "quorum/reasons.rs"]
 mod reasons;
+#[path = "quorum/recovery_key.rs"]
+mod recovery_key;
 #[path = "quorum/roles.rs"]
 mod roles;
 #[path = "quorum/roster.rs"]

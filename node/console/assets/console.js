@@ -197,17 +197,20 @@
   /**
    * Submits a form with a backup file: its fields, a line feed, and the file.
    * @param {HTMLFormElement} form
-   * @param {File} file
+   * @param {File[]} files
    */
-  async function upload(form, file) {
+  async function upload(form, files) {
     const fields = new URLSearchParams([...new FormData(form)].map(([name, value]) => [name, String(value)]));
+    const sizes = files.map((file) => file.size);
+    fields.set("sizes", sizes.slice(0, -1).join());
     const failure = document.getElementById("failure");
     failure?.toggleAttribute("hidden", true);
-    const body = new Blob([`${fields}\n`, file]);
+    const body = new Blob([`${fields}\n`, ...files]);
     const response = await fetch(form.action, { method: "POST", body }).catch(() => undefined);
     if (response?.redirected) return location.assign(response.url);
     form.ariaBusy = null;
-    failure?.replaceChildren(`The upload of ${file.name} has failed. ${causeOf(response?.status)}`);
+    const names = files.map((file) => file.name).join(", ");
+    failure?.replaceChildren(`The upload of ${names} has failed. ${causeOf(response?.status)}`);
     failure?.toggleAttribute("hidden", false);
   }
 
@@ -250,9 +253,9 @@
     const form = event.target;
     if (!(form instanceof HTMLFormElement) || event.submitter?.hasAttribute("data-download")) return;
     const chooser = form.querySelector("[data-upload]");
-    const file = chooser instanceof HTMLInputElement ? chooser.files?.[0] : undefined;
-    if (file || form.ariaBusy === "true") event.preventDefault();
-    if (file && form.ariaBusy !== "true") void upload(form, file);
+    const files = chooser instanceof HTMLInputElement ? [...(chooser.files ?? [])] : [];
+    if (files.length > 0 || form.ariaBusy === "true") event.preventDefault();
+    if (files.length > 0 && form.ariaBusy !== "true") void upload(form, files);
     form.ariaBusy = "true";
   });
 

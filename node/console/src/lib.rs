@@ -37,7 +37,6 @@ mod cookie;
 mod feed;
 mod form;
 mod guard;
-mod lineage;
 mod login;
 mod markup;
 mod node;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use keyless_api::approvals::{PaymentRequest, Request};
+use keyless_api::quorum::QuorumInfo;
 use serde::Deserialize as _;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -165,6 +166,12 @@ impl Client {
             Err(error) if error.code == CallError::UNKNOWN_METHOD => Ok(Vec::new()),
             listed => listed,
         }
+    }
+
+    /// `None` for a wallet that is watch-only or not loaded, and for a user who may not ask.
+    pub async fn quorum_of(&self, wallet: &str) -> Option<QuorumInfo> {
+        let info = self.for_wallet(Some(wallet)).if_allowed::<QuorumInfo>("getquoruminfo", json!([])).await;
+        Some(QuorumInfo { wallet: wallet.to_owned(), ..info.ok()?? })
     }
 
     /// The newest records of the wallet's payment requests. Empty if the user may not list them.

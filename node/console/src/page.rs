@@ -20,14 +20,14 @@ use crate::markup::Tone;
 use crate::node::{CallError, CallResult, Client, ErrorKind};
 use crate::outcome::Outcome;
 use crate::sessions::{Session, same_token};
-use crate::{cookie, lineage, standalone};
+use crate::{cookie, standalone};
 
 const MAX_FORM_BYTES: usize = 1 << 20;
 
 pub struct Page {
     pub app: Arc<App>,
     pub session: Arc<Session>,
-    /// Calls as the session's user, for the wallet in the URL or else the first that is not retired.
+    /// Calls as the session's user, for the wallet in the URL or else the [`default_wallet`].
     pub rpc: Client,
     pub wallets: Vec<String>,
     pub path: String,
@@ -77,7 +77,7 @@ impl FromRequest<Arc<App>> for Page {
         }
         let wallets = rpc.loaded_wallets().await.unwrap_or_default();
         let rpc = rpc.for_wallet(match query.find("wallet") {
-            None => lineage::default_wallet(&rpc, &wallets).await,
+            None => default_wallet(&rpc, &wallets).await,
             named => named,
         });
         Ok(Self {
@@ -92,6 +92,20 @@ impl FromRequest<Arc<App>> for Page {
             waiting: OnceLock::new(),
         })
     }
+}
+
+/// The wallet of a URL that names none: the first, or the one that the node names in its place.
+async fn default_wallet<'a>(rpc: &Client, wallets: &'a [String]) -> Option<&'a str> {
+    for name in wallets.iter().filter(|_| wallets.len() > 1) {
+        let info = rpc.quorum_of(name).await;
+        let Some(later) = info.and_then(|info| info.superseded_by.or(info.successor)) else {
+            return Some(name);
+        };
+        if let Some(loaded) = wallets.iter().find(|other| **other == later) {
+            return Some(loaded);
+        }
+    }
+    wallets.first().map(String::as_str)
 }
 
 impl Page {
@@ -217,6 +231,9 @@ pub fn notices(error: CallError) -> Vec<(Tone, String)> {
     let data: ErrorData = error.data.and_then(|data| serde_json::from_value(*data).ok()).unwrap_or_default();
     if error.kind == ErrorKind::AwaitingApproval {
         return vec![awaited(data)];
+    }
+    if data.reason == "rejected" {
+        return vec![(Tone::Bad, "An operator has rejected this request.".to_owned()), (Tone::Plain, error.message)];
     }
     let pointer = match data.reason.as_str() {
         _ if error.code == CallError::LOCKED => "The Share and backup page unlocks this node's share.",

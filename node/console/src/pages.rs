@@ -1,6 +1,7 @@
 //! The routes. Each module shows one part of the console and handles its forms.
 
 mod address_book;
+mod all_wallets;
 mod approvals;
 mod audit;
 mod coins;
@@ -106,6 +107,7 @@ pub fn router(app: Arc<App>) -> Router {
         .route("/share", get(share::show))
         .route("/share/backup", post(share::download))
         .route("/share/encrypt", post(share::encrypt))
+        .route("/share/passphrase", post(share::change_passphrase))
         .route("/share/unlock", post(share::unlock))
         .route("/share/lock", post(share::lock))
         .route("/recovery", get(recovery::show))

@@ -24,6 +24,16 @@ pub fn is_frozen(info: &QuorumInfo) -> bool {
     info.warning_details.iter().any(|warning| warning.kind == "wallet_frozen")
 }
 
+/// The loaded predecessors and successors of the page's wallet.
+pub async fn relatives(page: &Page) -> Vec<QuorumInfo> {
+    let Some(wallet) = page.rpc.wallet.as_deref().filter(|_| page.wallets.len() > 1) else { return Vec::new() };
+    let mut found = Vec::new();
+    for relative in page.rpc.quorum_of(wallet).await.unwrap_or_default().relatives {
+        found.extend(page.rpc.quorum_of(&relative.wallet).await);
+    }
+    found
+}
+
 impl Quorum {
     /// `None` for a watch-only wallet.
     pub async fn load(page: &Page) -> CallResult<Option<Self>> {

@@ -2,6 +2,7 @@
 
 mod keys;
 mod pages;
+mod passphrase;
 mod paying;
 mod policy_forms;
 mod requests;
@@ -67,7 +68,7 @@ impl Node for ScriptedNode {
     }
 
     fn may_call(&self, user: &str, method: &str) -> bool {
-        if method == "restorewallet" && self.limiting_roles(user).is_some() {
+        if method.starts_with("restore") && self.limiting_roles(user).is_some() {
             return false;
         }
         if ["signmessageproof", "walletprocesspsbt"].contains(&method) && self.limiting_roles(user).is_some() {

@@ -1,7 +1,7 @@
-//! A form with a backup file, which may be far larger than any other form.
+//! A form with backup files, which may be far larger than any other form.
 //!
-//! The script sends the form's encoded fields, a line feed, and then the file. The fields pass the checks of every form before
-//! any of the file is stored.
+//! The script sends the form's encoded fields, a line feed, and then the files. The field `sizes` has the length of each
+//! file but the last. The fields pass the checks of every form before any file is stored.
 
 use std::future::poll_fn;
 use std::os::unix::fs::PermissionsExt as _;
@@ -21,11 +21,12 @@ use crate::page::Page;
 
 const MAX_FIELD_BYTES: usize = 64 << 10;
 const MAX_FILE_BYTES: u64 = 4 << 30;
+const MAX_FILES: usize = 64;
 const DIRECTORY_PREFIX: &str = "console-download-";
 
 pub struct Upload {
     pub page: Page,
-    /// The part of the file that came with the fields.
+    /// What has been read of the body, and belongs to the next file.
     start: Bytes,
     rest: Body,
 }
@@ -87,8 +88,25 @@ impl FromRequest<Arc<App>> for Upload {
 }
 
 impl Upload {
-    /// Stores the file, if the user may call the method that is to read it.
+    /// Stores the only file, if the user may call the method that is to read it.
     pub async fn store(&mut self, method: &str) -> CallResult<PrivateFile> {
+        self.store_next(method, None).await
+    }
+
+    /// The same for one or more files.
+    pub async fn store_all(&mut self, method: &str) -> CallResult<Vec<PrivateFile>> {
+        let sizes = self.page.form.get("sizes").split_terminator(',').map(|size| size.parse().ok());
+        let sizes = sizes.collect::<Option<Vec<usize>>>().filter(|sizes| sizes.len() < MAX_FILES);
+        let sizes = sizes.ok_or_else(|| CallError::invalid(format!("Choose at most {MAX_FILES} files at once.")))?;
+        let mut files = Vec::new();
+        for length in sizes.into_iter().map(Some).chain([None]) {
+            files.push(self.store_next(method, length).await?);
+        }
+        Ok(files)
+    }
+
+    /// Without a length, the file is the rest of the body.
+    async fn store_next(&mut self, method: &str, length: Option<usize>) -> CallResult<PrivateFile> {
         if !self.page.rpc.may_call(method) {
             return Err(self.page.rpc.refusal(&CallError::forbidden(&self.page.rpc.user, method)));
         }
@@ -97,15 +115,18 @@ impl Upload {
         let mut file = tokio::fs::File::create(stored.path()).await.map_err(failed)?;
         let (mut next, mut size) = (Some(Ok(std::mem::take(&mut self.start))), 0);
         while let Some(chunk) = next {
-            let chunk = chunk.map_err(|_| CallError::invalid("The upload was cut off. Try again."))?;
-            size += chunk.len() as u64;
-            if size > MAX_FILE_BYTES {
+            let mut chunk = chunk.map_err(|_| CallError::invalid("The upload was cut off. Try again."))?;
+            if let Some(length) = length {
+                self.start = chunk.split_off(chunk.len().min(length - size));
+            }
+            size += chunk.len();
+            if size as u64 > MAX_FILE_BYTES {
                 return Err(CallError::invalid(
                     "The file is larger than 4 GiB. Copy it to the node, and use verifysharebackup or restorewallet.",
                 ));
             }
             file.write_all(&chunk).await.map_err(failed)?;
-            next = next_chunk(&mut self.rest).await;
+            next = if Some(size) == length { None } else { next_chunk(&mut self.rest).await };
         }
         file.flush().await.map_err(failed)?;
         if size == 0 { Err(CallError::invalid("No file arrived. Choose the backup file.")) } else { Ok(stored) }

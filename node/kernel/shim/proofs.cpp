@@ -6,6 +6,7 @@
 #include <addresstype.h>
 #include <common/signmessage.h>
 #include <consensus/tx_check.h>
+#include <consensus/tx_verify.h>
 #include <consensus/validation.h>
 #include <core_io.h>
 #include <hash.h>
@@ -249,6 +250,20 @@ void CheckScripts(const CTransaction& tx, const std::vector<CTxOut>& spent)
     if (tx.version != 0 && tx.version != 2) throw Inconclusive("The transaction version is neither 0 nor 2.");
 }
 
+/** Whether the next block could not spend the coin under the lock time and this input's sequence. */
+bool IsLocked(const CTransaction& tx, size_t index, const Coin& coin, const CBlockIndex& tip)
+{
+    if (!IsFinalTx(tx, tip.nHeight + 1, tip.GetMedianTimePast())) return true;
+    CMutableTransaction alone;
+    alone.version = tx.version;
+    alone.vin.emplace_back(tx.vin[index].prevout, CScript{}, tx.vin[index].nSequence);
+    std::vector<int> heights{static_cast<int>(coin.nHeight)};
+    CBlockIndex next;
+    next.pprev = const_cast<CBlockIndex*>(&tip);
+    next.nHeight = tip.nHeight + 1;
+    return !SequenceLocks(CTransaction{alone}, LOCKTIME_VERIFY_SEQUENCE, heights, next);
+}
+
 /** Compares the claimed coins with the UTXO set at one block. Only that set's amounts are reported. */
 UniValue LookUpCoins(const CTransaction& tx, const std::vector<CTxOut>& spent)
 {
@@ -257,6 +272,7 @@ UniValue LookUpCoins(const CTransaction& tx, const std::vector<CTxOut>& spent)
     Chainstate& chainstate{call.chainman().ActiveChainstate()};
     UniValue coins{UniValue::VARR};
     CAmount total{0};
+    CAmount locked{0};
     for (size_t index{1}; index < tx.vin.size(); ++index) {
         const COutPoint& outpoint{tx.vin[index].prevout};
         const std::optional<Coin> coin{chainstate.CoinsTip().GetCoin(outpoint)};
@@ -269,12 +285,16 @@ UniValue LookUpCoins(const CTransaction& tx, const std::vector<CTxOut>& spent)
         row.pushKV("unspent", coin.has_value());
         if (coin) {
             row.pushKV("amount", ValueFromAmount(coin->out.nValue));
-            total += coin->out.nValue;
+            const bool is_locked{IsLocked(tx, index, *coin, *chainstate.m_chain.Tip())};
+            if (is_locked) row.pushKV("locked", true);
+            (is_locked ? locked : total) += coin->out.nValue;
         }
+        if (tx.vin[index].nSequence != 0) row.pushKV("sequence", tx.vin[index].nSequence);
         coins.push_back(std::move(row));
     }
     UniValue funds{UniValue::VOBJ};
     funds.pushKV("amount", ValueFromAmount(total));
+    if (locked > 0) funds.pushKV("locked_amount", ValueFromAmount(locked));
     funds.pushKV("height", chainstate.m_chain.Height());
     funds.pushKV("coins", std::move(coins));
     return funds;

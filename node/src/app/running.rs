@@ -1,10 +1,9 @@
 //! The running node: what was started, in order, and how it ends, in reverse.
 
 use std::path::Path;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
-use keyless_console::{Console, Links};
 use keyless_cosigner::env::Environment;
 use keyless_kernel::log::CoreLog;
 use keyless_kernel::{Args, InitError, Kernel, memory};
@@ -55,9 +54,7 @@ pub struct Node {
     /// With the threads that serve its connections, and wait for the kernel where the answer is a brief one.
     server: Option<(Runtime, Server)>,
     stop_answers: Option<StopAnswers>,
-    /// Runs on the RPC server's threads.
-    console: Option<Console>,
-    console_links: Arc<OnceLock<Links>>,
+    console: Arc<console::Switch>,
     regtest: Arc<Regtest>,
     /// The tasks of `-automine` and `-blockinterval`.
     mining: JoinSet<()>,
@@ -111,6 +108,7 @@ pub fn start(
         regtest: Arc::new(Regtest::new(regtest, kernel.clone())),
         mining: JoinSet::new(),
         kernel,
+        console: Arc::new(console::Switch::new(*args, events.feed.clone())),
         events,
         publisher: Arc::default(),
         alerts: JoinSet::new(),
@@ -120,8 +118,6 @@ pub fn start(
         wallets: None,
         server: None,
         stop_answers: None,
-        console: None,
-        console_links: Arc::default(),
         up: false,
         interrupted: false,
     };
@@ -187,7 +183,7 @@ impl Node {
             self.server = Some(self.start_server(args, runtime, rpc).map_err(&print)?);
             self.stop_answers = self.server.as_ref().map(|(_, server)| server.hold_stop_answers());
         }
-        self.start_console(args, cosigning.setup.names.clone()).map_err(&print)?;
+        self.start_console(runtime, cosigning.setup.names.clone()).map_err(&print)?;
         // The kernel prints its own errors.
         if let Err(error) = self.kernel.load() {
             self.interrupted = error == InitError::Interrupted;
@@ -231,16 +227,10 @@ impl Node {
         }
     }
 
-    fn start_console(&mut self, args: &Args, names: cosigners::Names) -> Result<(), String> {
-        let Some(config) = console::config(args).map_err(|error| error.0)? else { return Ok(()) };
-        let (threads, server) = self.server.as_ref().ok_or("-ui needs the RPC server. Remove -server=0.")?;
-        let backend = Arc::new(console::Backend(server.gateway(), names));
-        let any_port = self.regtest.options().console_implied;
-        let started = threads.block_on(console::start(config, backend, self.events.feed.clone(), any_port));
-        let console = started.map_err(|error| error.to_string())?;
-        self.console_links.get_or_init(|| console.links());
-        self.console = Some(console);
-        Ok(())
+    fn start_console(&self, runtime: &Runtime, names: cosigners::Names) -> Result<(), String> {
+        let server = self.server.as_ref();
+        let server = server.map(|(threads, server)| (console::Backend(server.gateway(), names), threads.handle().clone()));
+        runtime.block_on(self.console.open(server, self.regtest.options().console_implied))
     }
 
     fn services(&self, args: &Args) -> Arc<Services> {
@@ -258,7 +248,7 @@ impl Node {
                 *args,
                 self.wallets.clone(),
                 self.publisher.clone(),
-                self.console_links.clone(),
+                self.console.clone(),
                 self.regtest.clone(),
                 self.webhooks.clone(),
             )),
@@ -356,9 +346,7 @@ impl Node {
             runtime.block_on(wallets.shutdown());
         }
         if let Some((threads, server)) = self.server.take() {
-            if let Some(console) = self.console.take() {
-                threads.block_on(console.stop());
-            }
+            threads.block_on(self.console.stop());
             threads.block_on(server.stop());
             threads.shutdown_timeout(LAST_TASKS);
         }

@@ -16,7 +16,7 @@ use crate::database::DatabaseError;
 use crate::ledger::SharedLedger;
 use crate::payments::versions::signed;
 use crate::policy::local_cosigners;
-use crate::quorum::{NoKeysError, Quorum, QuorumAccess};
+use crate::quorum::{Keys, NoKeysError, Quorum, QuorumAccess};
 
 /// Warning for an operator who rejects a request after this member has released its partial signature.
 const TOO_LATE: &str = "This member has already given its part of the signature, so the others may still complete it.";
@@ -55,16 +55,25 @@ pub(crate) fn answer(
     id: &str,
     answer: &Answer,
 ) -> Result<Vec<String>, ApprovalError> {
+    answer_for_share(Some(ledger), &quorum.signing_keys()?, id, answer)
+}
+
+/// The same for a share. A request about the quorum needs no ledger, so its wallet may be unloaded.
+pub(crate) fn answer_for_share(
+    ledger: Option<&SharedLedger>,
+    keys: &Keys,
+    id: &str,
+    answer: &Answer,
+) -> Result<Vec<String>, ApprovalError> {
     let request = <[u8; 32]>::from_hex(id).map_err(|_| ApprovalError::UnknownRequest)?;
-    let keys = quorum.signing_keys()?;
     let now = keys.quorum.core().chain().now();
-    let ending = local_cosigners(&keys)
+    let ending = local_cosigners(keys)
         .iter()
         .find_map(|(cosigner, state)| requests::ending(cosigner.latest_requests(), state, &request, now));
     // A rejection is still taken: it cancels an approval that the same request could use again.
     if let Some(ending) = ending.clone().filter(|_| *answer == Answer::Approved) {
         let mut is_withdrawn = false;
-        for (cosigner, share_state) in local_cosigners(&keys) {
+        for (cosigner, share_state) in local_cosigners(keys) {
             // After a restore, only the replicated record has the rejection.
             let is_on_record = rejections::is_indexed(cosigner.me(), &share_state, &request, now);
             if share_state.enforcer().withdraw_rejection(&request, now).map_err(DatabaseError::from)? || is_on_record {
@@ -75,10 +84,10 @@ pub(crate) fn answer(
         }
         return Err(ApprovalError::Ended { ending, is_withdrawn });
     }
-    let is_signed =
-        matches!(ending, Some(Ending::Paid(_) | Ending::Done)) || is_in_ledger(ledger, &keys.share_state, &request);
+    let is_signed = matches!(ending, Some(Ending::Paid(_) | Ending::Done))
+        || ledger.is_some_and(|ledger| is_in_ledger(ledger, &keys.share_state, &request));
     let (mut applied, mut others) = (Vec::new(), Vec::new());
-    for (cosigner, share_state) in local_cosigners(&keys) {
+    for (cosigner, share_state) in local_cosigners(keys) {
         let mut known = Vec::new();
         if *answer == Answer::Approved {
             known = rejections::to_overrule(cosigner.signer(), &share_state, &request);

@@ -5,10 +5,16 @@
 pub(crate) mod automatic;
 mod balance;
 pub(crate) mod checkpoint;
+mod encrypted;
+mod exposed;
+mod file_names;
+pub(crate) mod key_changes;
 pub(crate) mod last_backup;
 mod mounted;
 pub(crate) mod paper;
+mod read_back;
 pub(crate) mod sets;
+pub(crate) mod target;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -18,7 +24,7 @@ use keyless_cosigner::env::Environment;
 use keyless_cosigner::error::state::StateError;
 use keyless_cosigner::protocol::reshare;
 use keyless_cosigner::protocol::warnings::publish_copies;
-use keyless_cosigner::schema::keys::{SCHEDULED_FULL_POLICY, SCHEDULED_POLICY};
+use keyless_cosigner::schema::keys::{ENCRYPTED_BACKUP, SCHEDULED_FULL_POLICY, SCHEDULED_POLICY};
 use keyless_cosigner::share::directory;
 use keyless_durable as durable;
 use keyless_rpc::wallet::backend::BackupStatus;
@@ -102,6 +108,19 @@ impl Backup {
             return Err(BackupError::WalletFile);
         }
         ensure_overwritable(destination, &self.options.files, [self.options.wallets_dir(), &location.dir])?;
+        // The backup is valid even if it cannot be recorded on the wallet's own disk.
+        if let Some(Err(error)) = self.copy(destination, destination)?.map(|stamp| stamp.record(self.ledger.db())) {
+            tracing::warn!(wallet = self.ledger.name(), %error, "the backup was written, but could not be recorded");
+        }
+        if let Some(Keys { quorum, share_state }) = &self.quorum.keys() {
+            publish_copies(quorum.core().publishing(), share_state);
+        }
+        Ok(())
+    }
+
+    /// Writes `file` without recording it as the last backup. The audit log names `destination`, where it will end up.
+    fn copy(&self, file: &Path, destination: &Path) -> Result<Option<BackupStamp>, BackupError> {
+        let location = self.options.location(self.ledger.name());
         let keys = self.quorum.keys();
         let own_seal = match &keys {
             Some(Keys { quorum: Quorum::Network(_), share_state }) if !share_state.secret().is_encrypted() => {
@@ -127,15 +146,8 @@ impl Backup {
         if let Some(own) = parts.first_mut() {
             own.files.extend(own_seal);
         }
-        durable::replace_with(destination, |file| archive::encode(&parts, file)).map_err(archive::io(destination))?;
-        // The backup is valid even if it cannot be recorded on the wallet's own disk.
-        if let Some(Err(error)) = stamp.map(|stamp| stamp.record(self.ledger.db())) {
-            tracing::warn!(wallet = self.ledger.name(), %error, "the backup was written, but could not be recorded");
-        }
-        if let Some(Keys { quorum, share_state }) = &keys {
-            publish_copies(quorum.core().publishing(), share_state);
-        }
-        Ok(())
+        durable::replace_with(file, |out| archive::encode(&parts, out)).map_err(archive::io(file))?;
+        Ok(stamp)
     }
 
     /// Reads the wallet's own directory, then those of its embedded co-signers.
@@ -204,9 +216,10 @@ impl Backup {
     }
 }
 
-/// The operator may yet cancel a scheduled loosening, and a restore must not bring it back.
+/// The operator may yet cancel a scheduled loosening, and a restore must not bring it back. The record of the last
+/// encrypted backup names a file of the old machine.
 fn is_omitted(family: Family, key: &[u8]) -> bool {
-    family == Family::Claims && (key == SCHEDULED_POLICY || key == SCHEDULED_FULL_POLICY)
+    family == Family::Claims && [SCHEDULED_POLICY, SCHEDULED_FULL_POLICY, ENCRYPTED_BACKUP].contains(&key)
 }
 
 /// A member also omits the previous epoch's share, which stays on disk until all members have the current one. Any t backups

@@ -56,6 +56,13 @@ pub(crate) async fn freeze(keys: &Keys, reason: &str) -> Vec<String> {
     messages
 }
 
+/// Whether the other members that are not known to be frozen are enough to sign.
+pub(crate) fn others_can_sign(Keys { quorum, share_state }: &Keys) -> bool {
+    let frozen = freeze::frozen_members(share_state);
+    let open = share_state.others().filter(|member| !frozen.contains(member)).count();
+    matches!(quorum, Quorum::Network(_)) && open >= usize::from(share_state.threshold())
+}
+
 /// A warning for each predecessor and successor that is not frozen, since it may hold the money.
 pub(crate) fn unfrozen_relatives(lineage: &Lineage, keys: &Keys) -> Vec<String> {
     let open = lineage.relatives(keys).into_iter().filter(|other| !other.share_state.freezes().record().is_frozen());

@@ -3,6 +3,7 @@
 //! It uses only what this node already knows, because anyone may probe a node's readiness.
 
 pub(crate) mod absence;
+pub(crate) mod descriptors;
 pub(crate) mod members;
 pub(crate) mod rules;
 

@@ -2,12 +2,16 @@
 //!
 //! Owns weak references to the loaded wallets, because the shares of embedded co-signers are known only through them.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
 use keyless_cosigner::EpochState;
 use keyless_cosigner::protocol::lineage;
 use keyless_cosigner::protocol::requests::handover;
+use keyless_cosigner::share::warnings::reports;
+use keyless_cosigner::wire::warnings::RetiredFor;
 use parking_lot::Mutex;
+use tss_wallet::WalletId;
 
 use crate::ledger::SharedLedger;
 use crate::quorum::{Keys, Quorum, QuorumAccess};
@@ -58,4 +62,33 @@ impl Lineage {
         };
         lineage::relatives(keys.share_state.wallet(), held).into_iter().map(with_ledger).collect()
     }
+
+    /// The last relative in the chain of [`agreed_successor`]s.
+    pub fn superseded_by(&self, keys: &Keys) -> Option<Relative> {
+        let mut unvisited = self.relatives(keys);
+        let mut last: Option<Relative> = None;
+        loop {
+            let next = agreed_successor(last.as_ref().map_or(&keys.share_state, |last| &last.share_state));
+            match unvisited.iter().position(|other| Some(other.share_state.wallet()) == next) {
+                Some(position) => last = Some(unvisited.swap_remove(position)),
+                None => return last,
+            }
+        }
+    }
+}
+
+/// This member's own choice, or else that of as many members as must sign. Operators hand out addresses of the wallet that the
+/// console opens, so fewer members must not choose it. That many can spend the old wallet's deposits anyway.
+fn agreed_successor(share_state: &EpochState) -> Option<WalletId> {
+    if let Some(own) = share_state.retirement().successor() {
+        return Some(own.wallet);
+    }
+    let reported = reports::<RetiredFor>(share_state.facts());
+    let excluded = share_state.excluded();
+    let mut votes = BTreeMap::<WalletId, u8>::new();
+    let heeded = share_state.others().filter(|member| !excluded.contains(member));
+    for report in heeded.filter_map(|member| reported.get(&member)) {
+        *votes.entry(report.successor).or_default() += 1;
+    }
+    votes.into_iter().find(|(_, count)| *count >= share_state.threshold()).map(|(wallet, _)| wallet)
 }

@@ -17,6 +17,7 @@ mod last_version;
 pub(crate) mod load;
 pub(crate) mod member;
 pub(crate) mod migrate;
+pub(crate) mod plans;
 mod readiness;
 pub(crate) mod registry;
 pub(crate) mod repair;

@@ -67,18 +67,12 @@ impl Membership {
     }
 
     async fn run(&self, keys: &Keys, goal: Goal) -> Result<Redealt, MembershipError> {
-        let done = change::request(
-            keys.quorum.core().share_changes(),
-            self.ledger.name(),
-            Some(Arc::clone(&keys.share_state)),
-            goal,
-        )
-        .await?;
+        let done = change(keys, self.ledger.name(), goal).await?;
         // A networked quorum warns from the share-renewal callback, which embedded co-signers do not call.
         if let Some(Keys { quorum: Quorum::Embedded(_), share_state }) = self.quorum.keys() {
             last_backup::warn_if_outdated(&share_state);
         }
-        Ok(ceremony_report(&done))
+        Ok(done)
     }
 
     /// `refreshshares`.
@@ -106,11 +100,7 @@ impl Membership {
 
     /// Opens the request that `replacemember` approves.
     pub(crate) fn open_replacement(&self, lost: &str, by: &str) -> Result<ReplacementRequest, MembershipError> {
-        let keys = self.quorum.signing_keys()?;
-        let member = |text: &str| parse_member(text).ok_or_else(|| MembershipError::NotAMember(text.to_owned()));
-        let replacement::Request { id, is_approved, warning } =
-            replacement::open(keys.quorum.core().transport(), &keys.share_state, member(lost)?, member(by)?)?;
-        Ok(ReplacementRequest { id: id.to_lower_hex_string(), is_approved, warning })
+        open_replacement(&self.quorum.signing_keys()?, lost, by)
     }
 
     /// `readmitcosigner`.
@@ -124,18 +114,36 @@ impl Membership {
 
     /// `suspendcosigner`, `resumecosigner`.
     pub(crate) fn suspend(&self, peerid: &str, reason: Option<&str>) -> Result<(), MembershipError> {
-        let keys = self.quorum.signing_keys()?;
-        // A member that has left can still freeze the wallet through a relay. It may also rejoin, so its suspension stays in force.
-        let is_suspended = |member: &MemberId| reason.is_none() && keys.share_state.suspended().contains(member);
-        let is_known = |member: &MemberId| keys.share_state.is_or_was_member(member) || is_suspended(member);
-        let member = parse_member(peerid).filter(is_known);
-        let member = member.ok_or_else(|| MembershipError::NotAMember(peerid.to_owned()))?;
-        suspension::suspend(keys.quorum.core().replication(), &keys.share_state, member, reason)
-            .map_err(DatabaseError::from)?;
-        let suspended = reason.is_some();
-        tracing::warn!(wallet = self.ledger.name(), member = peerid, suspended, reason, "suspension by the operator");
-        Ok(())
+        suspend(&self.quorum.signing_keys()?, self.ledger.name(), peerid, reason)
     }
+}
+
+/// Runs a change of shares, whether or not the wallet is loaded.
+pub(crate) async fn change(keys: &Keys, wallet: &str, goal: Goal) -> Result<Redealt, MembershipError> {
+    let own = Some(Arc::clone(&keys.share_state));
+    Ok(ceremony_report(&change::request(keys.quorum.core().share_changes(), wallet, own, goal).await?))
+}
+
+/// Opens the request to give the place of `lost` to `by`.
+pub(crate) fn open_replacement(keys: &Keys, lost: &str, by: &str) -> Result<ReplacementRequest, MembershipError> {
+    let member = |text: &str| parse_member(text).ok_or_else(|| MembershipError::NotAMember(text.to_owned()));
+    let replacement::Request { id, is_approved, warning } =
+        replacement::open(keys.quorum.core().transport(), &keys.share_state, member(lost)?, member(by)?)?;
+    Ok(ReplacementRequest { id: id.to_lower_hex_string(), is_approved, warning })
+}
+
+/// Suspends a member for a reason, or resumes it.
+pub(crate) fn suspend(keys: &Keys, wallet: &str, peerid: &str, reason: Option<&str>) -> Result<(), MembershipError> {
+    // A member that has left can still freeze the wallet through a relay. It may also rejoin, so its suspension stays in force.
+    let is_suspended = |member: &MemberId| reason.is_none() && keys.share_state.suspended().contains(member);
+    let is_known = |member: &MemberId| keys.share_state.is_or_was_member(member) || is_suspended(member);
+    let member = parse_member(peerid).filter(is_known);
+    let member = member.ok_or_else(|| MembershipError::NotAMember(peerid.to_owned()))?;
+    suspension::suspend(keys.quorum.core().replication(), &keys.share_state, member, reason)
+        .map_err(DatabaseError::from)?;
+    let suspended = reason.is_some();
+    tracing::warn!(wallet, member = peerid, suspended, reason, "suspension by the operator");
+    Ok(())
 }
 
 /// Validates the threshold and members that a caller requested and builds the roster.

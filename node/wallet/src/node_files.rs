@@ -25,6 +25,7 @@ const ONION_KEY: &str = "cosigner_onion_v3_private_key";
 const SETTINGS_COPY: &str = "cosigner_settings.json";
 const ADDRESSES: &str = "cosigner_addresses.json";
 const BACKUP_DISK: &str = "cosigner_backup_disk.json";
+const BACKUP_SETTINGS: &str = "cosigner_backup_settings.json";
 /// Holds these files below `-walletdir`, in one directory for each network.
 pub(crate) const IN_WALLET_DIR: &str = "keyless-node-files";
 const WAITING_PREFIX: &str = "cosigner_waiting_";
@@ -106,6 +107,11 @@ impl NodeFiles {
         self.dir.join(BACKUP_DISK)
     }
 
+    /// The backup directory and key that `keyless-cli -setup` has saved.
+    pub(crate) fn backup_settings(&self) -> PathBuf {
+        self.dir.join(BACKUP_SETTINGS)
+    }
+
     /// Restricts the keys that other users have access to, as after each mount under Kubernetes' `fsGroup`. Returns them.
     pub fn restrict_keys(&self) -> Result<Vec<PathBuf>, NodeFilesError> {
         let spare = self.in_network_dir();
@@ -146,6 +152,11 @@ impl NodeFiles {
         ["changes", "joins"].map(|name| self.dir.join(format!("{WAITING_PREFIX}{name}")))
     }
 
+    /// The wallets that remain of a refresh, and of a recovery, of all wallets.
+    pub(crate) fn plans(&self) -> [PathBuf; 2] {
+        ["refresh", "recovery"].map(|name| self.dir.join(format!("{WAITING_PREFIX}{name}")))
+    }
+
     /// Where the audit log of a wallet is kept after its share was deleted.
     pub fn audit_log(&self, wallet: &str, unix_time: u64) -> PathBuf {
         let fits = |(at, letter): &(usize, char)| at + letter.len_utf8() <= MAX_WALLET_NAME_BYTES;
@@ -179,6 +190,7 @@ impl NodeFiles {
                 SETTINGS_COPY,
                 ADDRESSES,
                 BACKUP_DISK,
+                BACKUP_SETTINGS,
                 WAITING_PREFIX,
                 AUDIT_PREFIX,
             ]

@@ -10,6 +10,7 @@ use keyless_cosigner::embedded::{self, Devquorum};
 use keyless_cosigner::share::names;
 use keyless_durable::Waiver;
 use keyless_p2p::cosigners::{self, ChainId, Identity, Multiaddr, Names, SetupCode};
+use keyless_recovery_key::BackupKey;
 use keyless_rpc::wallet::backend::PsbtVersion;
 use tss_wallet::MemberId;
 use tss_wallet::wallet::keychain::AddressType;
@@ -98,6 +99,8 @@ pub struct WalletOptions {
     pub passphrase_files: Vec<PassphraseFile>,
     /// `-backupdir`.
     pub backup_dir: Option<PathBuf>,
+    /// `-backupkey`.
+    pub backup_key: Option<BackupKey>,
     /// `-allowkeyimport`.
     pub allow_key_import: bool,
     /// `-stocknonces`, where it is set.

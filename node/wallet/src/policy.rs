@@ -27,6 +27,9 @@ use crate::ledger::SharedLedger;
 use crate::quorum::{Keys, NoKeysError, Quorum, QuorumAccess};
 use crate::signer::{Signer, SigningError};
 
+const CHANGE_COUNTS_AS_PAYMENT: &str = ". The change counts as a payment, because not every input is among the first 1,000 \
+    addresses of one registered descriptor. Spend the other inputs in a transaction of their own";
+
 /// Why an operation on the signing policy or the audit log failed.
 #[derive(Debug, thiserror::Error)]
 pub enum PolicyError {
@@ -60,10 +63,19 @@ pub(crate) fn check_descriptors(keys: &Keys, policy: &FullPolicy) -> Result<(), 
     if texts.len() > MAX_DESCRIPTORS {
         return Err(PolicyError::Descriptors);
     }
-    texts.iter().enumerate().try_for_each(|(position, text)| {
-        let checked = descriptors::check(engine.as_ref(), keys.share_state.keys(), text);
-        checked.map_err(|error| PolicyError::Descriptor(position, error))
-    })
+    let in_force = keys.share_state.enforcer().descriptor_texts();
+    let check = |text: &String| {
+        descriptors::check(engine.as_ref(), keys.share_state.keys(), text)?;
+        // One that is in force may hold coins, and must not block other changes. It raises a warning instead.
+        if in_force.contains(text) {
+            return Ok(());
+        }
+        descriptors::check_signable(engine.as_ref(), keys.share_state.keys(), text, policy.restrictions.cross_scheme)
+    };
+    texts
+        .iter()
+        .enumerate()
+        .try_for_each(|(position, text)| check(text).map_err(|error| PolicyError::Descriptor(position, error)))
 }
 
 /// The signing policy and audit log of one wallet.
@@ -115,13 +127,14 @@ impl PolicyControl {
     ) -> Result<(PolicyAnswer, Vec<MemberId>), PolicyError> {
         let keys = self.quorum.signing_keys()?;
         let cosigner = keys.quorum.core();
-        let subject = self.signer.psbt_subject(&psbt.to_string())?;
+        let subject = self.signer.psbt_subject(&psbt)?;
         let marks = keys.share_state.leases().high_water_marks();
         let view = match coordinator.filter(|member| *member != cosigner.me()) {
             Some(member) => facts::asked_by(member, cosigner.chain().as_ref(), &keys.share_state, &marks),
             None => facts::own(cosigner.chain().as_ref(), &keys.share_state, &marks),
         };
         let checked = request::check(view, &subject, None);
+        let loses_change = checked.as_ref().is_ok_and(|checked| checked.spends_registered && checked.descriptor.is_none());
         let mut answer = PolicyAnswer { txid: Some(psbt.unsigned_tx.compute_txid()), ..PolicyAnswer::default() };
         let verdict = async {
             let checked = checked?;
@@ -154,7 +167,9 @@ impl PolicyControl {
         decision.clone_into(&mut answer.decision);
         let unconfirmed =
             || rollback::policy_concern(cosigner.me(), &keys.share_state).map(|concern| concern.to_string());
-        (answer.rule, answer.reason) = (rule, reason.map(|reason| reason.to_string()).or_else(unconfirmed));
+        let hint = if loses_change { CHANGE_COUNTS_AS_PAYMENT } else { "" };
+        answer.rule = rule;
+        answer.reason = reason.map(|reason| format!("{reason}{hint}")).or_else(unconfirmed);
         Ok((answer, approvers))
     }
 

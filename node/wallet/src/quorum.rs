@@ -44,8 +44,10 @@ pub struct Keys {
 impl Keys {
     /// The name of the wallet's successor, if this member has retired the wallet.
     pub(crate) fn successor_name(&self) -> Option<String> {
-        let stored = self.share_state.retirement().successor()?;
-        Some(self.quorum.core().state(&stored.wallet).map_or(stored.name, |held| held.name().to_owned()))
+        let retirement = self.share_state.retirement();
+        let wallet = retirement.retired_for()?;
+        let held = self.quorum.core().state(&wallet).map(|held| held.name().to_owned());
+        Some(held.or(retirement.successor().map(|stored| stored.name)).unwrap_or_else(|| wallet.to_string()))
     }
 
     /// Whether a script is a receiving address of that successor.

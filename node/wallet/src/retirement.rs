@@ -114,6 +114,7 @@ pub(crate) fn retire(
     let effective =
         old.share_state.retirement().successor().and_then(|stored| stored.effective).filter(|time| *time > now);
     let mut warnings = [lacks::wider_access(old, new), lacks::of_share(old, new)].concat();
+    warnings.extend(self::warnings::descriptors_left(old).map(|warning| warning.message));
     warnings.extend(old_ledger.map(|old| lacks::of_ledger(old, successor.ledger)).unwrap_or_default());
     warnings.extend(effective.map(|time| {
         format!(
@@ -135,7 +136,7 @@ pub(crate) fn retire(
 
 /// Takes a wallet out of retirement on this node.
 pub(crate) fn undo(old: &Keys) -> Result<Retired, RetirementError> {
-    let was_retired = old.share_state.retirement().successor().is_some();
+    let was_retired = old.share_state.retirement().retired_for().is_some();
     store(old, None)?;
     let warnings = Vec::from_iter((!was_retired).then(|| "The wallet was not retired on this node.".to_owned()));
     Ok(Retired { effective: None, warnings })

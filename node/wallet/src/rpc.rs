@@ -12,6 +12,7 @@ mod obstacles;
 mod queries;
 mod requests;
 mod scripts;
+mod share_queries;
 mod shared;
 pub(crate) mod views;
 mod wallets;

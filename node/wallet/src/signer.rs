@@ -12,7 +12,7 @@ use bitcoin::base64::Engine as _;
 use bitcoin::base64::engine::general_purpose::STANDARD;
 use bitcoin::hashes::Hash as _;
 use bitcoin::sign_message::signed_msg_hash;
-use bitcoin::{Amount, OutPoint, Script, Transaction, TxOut};
+use bitcoin::{Amount, EcdsaSighashType, OutPoint, Psbt, Script, Transaction, TxOut};
 use keyless_cosigner::QuorumError;
 use keyless_cosigner::protocol::signing::coordinator::{self, Terms};
 use keyless_cosigner::wire::Subject;
@@ -298,10 +298,13 @@ impl Signer {
         Ok(self.engine.complete_psbt(&job)?)
     }
 
-    /// The request that signing a PSBT would make.
-    pub(crate) fn psbt_subject(&self, base64: &str) -> Result<Subject, SigningError> {
-        let options = PsbtOptions { sign: true, sighash: None, bip32_derivs: true, finalize: false };
-        let (job, outline, coins) = self.psbt_job(base64, options)?;
+    /// The request that signing a PSBT would make, with the sighash type ALL if the PSBT states that.
+    pub(crate) fn psbt_subject(&self, psbt: &Psbt) -> Result<Subject, SigningError> {
+        let mut stated = psbt.inputs.iter().filter_map(|input| input.sighash_type).peekable();
+        let is_all = stated.peek().is_some() && stated.all(|sighash| sighash == EcdsaSighashType::All.into());
+        let sighash = is_all.then_some(SighashType(EcdsaSighashType::All as u8));
+        let options = PsbtOptions { sign: true, sighash, bip32_derivs: true, finalize: false };
+        let (job, outline, coins) = self.psbt_job(&psbt.to_string(), options)?;
         Ok(self.plan_psbt(&job, &outline, &coins)?.request.into_subject(&self.ledger, self.chain.as_ref()))
     }
 

@@ -43,7 +43,7 @@ pub(crate) fn own_refusal(keys: &Keys) -> Option<String> {
 /// Why a wallet cannot be written or cannot sign now, if so. A retired wallet stays loaded only for late deposits, and need
 /// not sign.
 pub(crate) fn not_ready(ledger: &SharedLedger, catch_up: &CatchUp, keys: Option<&Keys>) -> Option<String> {
-    let in_use = keys.filter(|keys| keys.share_state.retirement().successor().is_none());
+    let in_use = keys.filter(|keys| keys.share_state.retirement().retired_for().is_none());
     let why = match in_use.map(|keys| health::verdict(ledger, catch_up, keys)) {
         Some(health) if health.can_sign() => return None,
         Some(health) => health.summary,

@@ -16,9 +16,9 @@ use tss_wallet::text::escape_controls;
 
 use crate::address_pool::AddressPool;
 use crate::backup::automatic::AutomaticBackup;
-use crate::backup::{last_backup, paper, sets};
+use crate::backup::{key_changes, last_backup, paper, sets};
 use crate::chain_sync::coverage::LeaseCoverage;
-use crate::health::{absence, rules, write_failure};
+use crate::health::{absence, descriptors, rules, write_failure};
 use crate::ledger::SharedLedger;
 use crate::quorum::Keys;
 use crate::{chain_sync, fallback, limits, retirement};
@@ -50,11 +50,13 @@ pub(crate) fn of_wallet(
     warnings.extend(loosenings(keys));
     warnings.extend(unconfirmed_policy(me, share_state));
     warnings.extend(rules::warnings(share_state));
+    warnings.extend(descriptors::warnings(keys));
     warnings.extend(absence::warnings(keys));
     warnings.extend(outdated_members(quorum.core().peers(), share_state).iter().map(outdated));
     warnings.extend(members_without_guarantees(quorum.core().peers(), share_state).iter().map(without_guarantees));
     warnings.extend(limits::warnings(keys, pool));
-    warnings.extend(automatic.problem());
+    warnings.extend(key_changes::warnings(keys));
+    warnings.extend(automatic.warnings());
     warnings.extend(backup(share_state));
     warnings.extend(paper::warning(share_state));
     warnings.extend(sets::warnings(keys));
@@ -86,7 +88,7 @@ fn frozen(share_state: &EpochState, author: &MemberId, freeze: &Freeze, me: Memb
     );
     let mut warning = Warning::new(WarningKind::WalletFrozen, message)
         .advise(" When the danger is over, each member's administrator runs unfreezewallet.");
-    (warning.members, warning.reported_by) = (vec![by.clone()], (*author != me).then_some(by));
+    (warning.members, warning.reported_by) = (vec![by.clone()], (*author != me).then(|| by.clone()));
     if share_state.index_of(author).is_none() {
         let relay = share_state.freezes().relay(author).filter(|relay| ![me, *author].contains(relay));
         let relay = relay.map(|relay| peer_name(&relay));
@@ -100,6 +102,8 @@ fn frozen(share_state: &EpochState, author: &MemberId, freeze: &Freeze, me: Memb
         // One step cannot stand for both pieces of advice.
         warning = warning.advise(&advice).with_step(None);
         warning.reported_by = relay.or(warning.reported_by);
+    } else {
+        warning = warning.stating(&by, &format!("has frozen the wallet (\"{reason}\"), so this member signs nothing"));
     }
     (warning.reason, warning.id) = (Some(reason), Some(freeze.number.to_string()));
     warning
@@ -108,7 +112,8 @@ fn frozen(share_state: &EpochState, author: &MemberId, freeze: &Freeze, me: Memb
 /// A warning that a member gives about itself. The message starts with its name.
 fn self_reported(kind: WarningKind, member: &MemberId, predicate: &str) -> Warning {
     let member = peer_name(member);
-    let mut warning = Warning::new(kind, format!("{member} {predicate}"));
+    let mut warning =
+        Warning::new(kind, format!("{member} {predicate}")).stating(&member, predicate.trim_end_matches('.'));
     (warning.members, warning.reported_by) = (vec![member.clone()], Some(member));
     warning
 }
@@ -133,7 +138,9 @@ fn loosened(member: &MemberId, Loosening { version, effective, changes }: &Loose
     };
     let mut warning =
         self_reported(WarningKind::PolicyLoosened, member, &format!("{when} (version {version}): {changes}"))
-            .advise(" If its operator did not intend that, run freezewallet.");
+            .advise(" If its operator did not intend that, run freezewallet.")
+            // Each member numbers its own versions.
+            .stating(&peer_name(member), &format!("{when}: {}", changes.trim_end_matches('.')));
     (warning.reason, warning.id) = (Some(changes), Some(format!("{version}-{effective}")));
     warning
 }
@@ -207,6 +214,9 @@ fn suspended(suspension: Suspension, me: MemberId) -> Warning {
         let advice = "; to suspend it here too, run suspendcosigner";
         warning.explain(" That applies only to their node").advise(advice).explain(".")
     };
+    if suspension.by != me {
+        warning = warning.stating(&by, &format!("has suspended {whom}{why}"));
+    }
     (warning.members, warning.reported_by, warning.reason) =
         (vec![member], (suspension.by != me).then_some(by), reason);
     warning

@@ -32,6 +32,8 @@ pub struct Request {
     pub proven: Option<Amount>,
     /// Present if the transaction has the form of a proof or of a signet block, and this member was given no text.
     pub unknown_text: IfTrue,
+    /// Present if a proof's address is not one of the wallet's own.
+    pub foreign_address: IfTrue,
     /// The registered descriptor whose coins pay. Its change counts as change.
     pub descriptor: Option<String>,
     /// For a new wallet or a change of shares: the peer IDs of the new members.

@@ -9,16 +9,20 @@ pub struct History {
     pub transactions: Vec<Entry>,
     /// Whether there are older matches.
     pub more: bool,
+    /// The predecessors that are left out.
+    pub warnings: IfAny<String>,
 }
 
 #[result]
 pub struct Entry {
     /// The transaction ID.
     pub txid: Hex,
+    /// Its wallet, if the list covers several.
+    pub wallet: Option<String>,
     /// Its block's time, or else when this node first saw it (Unix time).
     pub time: u64,
     /// "receive", "send", "cancellation", "transfer" (within the wallet), "mined" or "joint" (with other people's
-    /// inputs).
+    /// inputs). With predecessors, also "move".
     pub category: Category,
     /// "confirmed" or "unconfirmed". If it does not count toward the balance: "replaced", "cancelled", "abandoned" or
     /// "conflicted".
@@ -53,6 +57,7 @@ pub enum Category {
     Send,
     Cancellation,
     Transfer,
+    Move,
     Mined,
     #[default]
     #[serde(other)]
@@ -218,7 +223,7 @@ pub struct Statement {
     pub unconfirmed: u64,
     /// The rows, after a header.
     pub csv: String,
-    /// Why the balances may be wrong, as in getwalletinfo.
+    /// Why the balances may be wrong, as in getwalletinfo, and the predecessors that are left out.
     pub warnings: IfAny<String>,
 }
 

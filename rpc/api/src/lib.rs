@@ -4,6 +4,7 @@
 //! This crate is internal: no documented item of a released crate names its types, so they may gain fields. A field that an older node
 //! does not send has its default. [`shape`] explains how a field's type decides its JSON.
 
+pub mod all_wallets;
 pub mod approvals;
 pub mod books;
 pub mod members;

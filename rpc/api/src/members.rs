@@ -21,6 +21,8 @@ pub struct OwnInfo {
     pub setupcode: String,
     /// Whether the co-signer port is open. setupcosigner opens it.
     pub listening: bool,
+    /// The settings of automatic backups.
+    pub backups: Option<crate::shares::BackupSettings>,
 }
 
 /// `decodesetupcode`.

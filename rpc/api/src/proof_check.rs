@@ -15,8 +15,10 @@ pub struct ProofCheck {
     pub locktime: Option<u32>,
     /// The sequence of a valid proof's first input, unless it is 0. It can hold a relative lock time.
     pub sequence: Option<u32>,
-    /// For a valid proof of funds: the BTC in those of its coins that are in this node's UTXO set.
+    /// For a valid proof of funds: the BTC in those of its coins that are in this node's UTXO set, and are not locked.
     pub amount: Option<Amount>,
+    /// The BTC in its locked coins, if there are any.
+    pub locked_amount: Option<Amount>,
     /// For a valid proof of funds: the block height of that UTXO set.
     pub height: Option<u32>,
     /// For a valid proof of funds: its coins.
@@ -42,4 +44,8 @@ pub struct CheckedCoin {
     pub amount: Option<Amount>,
     /// Whether the coin is in the UTXO set. A spent, unconfirmed or invented coin is not.
     pub unspent: bool,
+    /// True if the proof's lock time or this input's sequence has not passed, so its signer may be unable to spend the coin.
+    pub locked: IfTrue,
+    /// The input's sequence, unless it is 0. It can hold a relative lock time.
+    pub sequence: Option<u32>,
 }

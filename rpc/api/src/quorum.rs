@@ -32,6 +32,8 @@ pub struct QuorumInfo {
     /// Whether this node has unsealed a backup of this member's current epoch and passphrase, for verifysharebackup or
     /// -backupdir.
     pub backup_verified: bool,
+    /// The automatic backup that holds the current share, if there is one.
+    pub backup_file: Option<String>,
     /// Why this node's own share signs nothing. Absent if it can sign.
     pub refuses: Option<Prose>,
     /// Whether the shares were made before 0.2.0, and still sign in its weaker ECDSA modes. refreshshares ends that for
@@ -43,15 +45,53 @@ pub struct QuorumInfo {
     pub fallback: Option<Fallback>,
     /// The wallet for which this member's operator has retired this one (retirewallet).
     pub successor: Option<String>,
+    /// The other wallets of this treasury of which this node holds a share, by any member's retirements. Another member's
+    /// report is not verified, so it never gives movecoins a destination.
+    pub relatives: IfAny<RelatedWallet>,
+    /// The wallet that is now in use in this one's place. Each step to it is a retirement by this member, or by as many
+    /// other members as must sign.
+    pub superseded_by: Option<String>,
     pub backup: Inline<Option<BackupState>>,
     /// The epoch of this member's paper share, if recordpapershare has recorded one.
     pub paper_epoch: Option<u64>,
-    /// Whether the members or the threshold have changed since that epoch.
+    /// Whether the members or the threshold have changed since that epoch, or a descriptor was registered.
     pub paper_outdated: Option<bool>,
     /// The wallet's warnings, the most urgent first.
     pub warning_details: Vec<Warning>,
     /// Present only if there are any.
     pub warnings: IfAny<String>,
+}
+
+impl QuorumInfo {
+    /// The warnings for people to read: one for each set of equal warnings, with their joint summary as its text.
+    pub fn distinct_warnings(&self) -> Vec<Warning> {
+        let mut seen = std::collections::BTreeSet::new();
+        let distinct = self.warning_details.iter().filter_map(|warning| match &warning.joint_summary {
+            None => Some(warning.clone()),
+            Some(text) => {
+                seen.insert(text).then(|| Warning { message: text.clone(), summary: text.clone(), ..warning.clone() })
+            }
+        });
+        distinct.collect()
+    }
+}
+
+#[result]
+pub struct RelatedWallet {
+    /// Its name.
+    pub wallet: String,
+    /// "predecessor" or "successor", directly or through further wallets.
+    pub relation: Relation,
+    /// Whether it is loaded.
+    pub loaded: bool,
+}
+
+#[result]
+pub enum Relation {
+    Predecessor,
+    #[default]
+    #[serde(other)]
+    Successor,
 }
 
 #[result]
@@ -213,6 +253,8 @@ pub struct Warning {
     pub severity: Severity,
     /// The message without its advice on methods.
     pub summary: Prose,
+    /// In getquoruminfo, if several members cause equal warnings: one summary that names them all.
+    pub joint_summary: Option<Prose>,
     /// What to do, if one step answers the warning.
     pub next_step: Option<String>,
     /// The arguments of keyless-cli for that step. A word in angle brackets is for the operator to fill in.
@@ -316,6 +358,13 @@ pub struct Relatives;
 
 impl crate::Query for Relatives {
     type Reply = Vec<Relative>;
+}
+
+/// The name of the wallet that is now in use in a wallet's place.
+pub struct SupersededBy;
+
+impl crate::Query for SupersededBy {
+    type Reply = Option<String>;
 }
 
 /// Whether a wallet has a predecessor that only other members hold.

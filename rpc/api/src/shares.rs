@@ -2,6 +2,9 @@
 
 use crate::prelude::*;
 
+/// The longest timeout of `walletpassphrase`, about three years. A member must stay unlocked to be asked for approvals.
+pub const UNTIL_RESTART_SECS: u32 = 100_000_000;
+
 /// The end of the result of every change of shares.
 #[result]
 pub struct Outcome {
@@ -103,6 +106,8 @@ pub struct Suspension {
     pub peerid: String,
     /// Whether this node now has it suspended.
     pub suspended: bool,
+    /// Present only if there are any.
+    pub warnings: IfAny<String>,
 }
 
 /// `deleteshare`.
@@ -118,6 +123,37 @@ pub struct Erased {
     pub warnings: IfAny<String>,
 }
 
+/// The settings of automatic backups. No call changes them.
+#[result]
+pub struct BackupSettings {
+    /// Where backups are written. Absent if they are off.
+    pub directory: Option<String>,
+    /// Whether -backupdir sets it.
+    pub directory_is_option: bool,
+    /// A short hash of the recovery key to which they are encrypted, if there is one.
+    pub key_fingerprint: Option<String>,
+    /// Whether -backupkey sets it.
+    pub key_is_option: bool,
+    /// The file in which keyless-cli -setup saves the directory and the key.
+    pub settings_file: String,
+    /// The directory for temporary files, which each start empties.
+    pub scratch_directory: String,
+}
+
+/// The contents of [`BackupSettings::settings_file`], as JSON.
+#[derive(serde::Serialize, serde::Deserialize)]
+pub struct BackupSettingsFile {
+    pub backupdir: std::path::PathBuf,
+    pub backupkey: String,
+}
+
+/// The file in the backup directory that holds the current share.
+pub struct CurrentBackupFile;
+
+impl crate::Query for CurrentBackupFile {
+    type Reply = Option<String>;
+}
+
 /// `verifysharebackup`.
 #[result]
 pub struct BackupCheck {
@@ -127,10 +163,14 @@ pub struct BackupCheck {
     pub wallet: Option<String>,
     /// The member whose share it holds, if readable.
     pub peerid: Option<String>,
+    /// That member's fingerprint.
+    pub fingerprint: Option<String>,
     /// The share's epoch, if readable.
     pub epoch: Option<u64>,
     /// Why the backup is not valid.
     pub reason: Option<Prose>,
     /// True if the backup is intact, but the quorum is in a later epoch.
     pub outdated: IfTrue,
+    /// True if the passphrase is missing or wrong.
+    pub needs_passphrase: IfTrue,
 }

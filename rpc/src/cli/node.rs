@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use keyless_api::all_wallets::Remaining;
 use keyless_api::approvals::Request;
 use keyless_api::members::OwnInfo;
 use keyless_api::policy::PolicyInfo;
@@ -98,6 +99,14 @@ impl<'a> Node<'a> {
 
     pub fn remote_wallets(&self) -> Result<Vec<RemoteWallet>, CliError> {
         self.read("listremotewallets")
+    }
+
+    /// The rows of `listremainingwallets`. A node of 0.4.0 or earlier has none, even for a given action.
+    pub fn remaining(&self, params: Value) -> Result<Vec<Remaining>, CliError> {
+        match self.attempt("listremainingwallets", params)? {
+            Err(refusal) if refusal.has_code(code::RPC_METHOD_NOT_FOUND) => Ok(Vec::new()),
+            result => decode("listremainingwallets", &result?),
+        }
     }
 
     /// Calls a method with the operator's input. Prints its warnings, or its error so that the operator can try again.

@@ -1,20 +1,21 @@
 //! Setting a share's passphrase and unlocking it, on the terminal.
 
+use keyless_api::shares::UNTIL_RESTART_SECS;
 use zeroize::Zeroizing;
 
 use super::CliError;
 use super::node::Node;
-use super::terminal::{ask_secret, say};
+use super::terminal::{ask_secret, confirm, say};
 use crate::json::Value;
 
 pub type Passphrase = Zeroizing<String>;
 
-/// The longest timeout of `walletpassphrase`, about three years. A member must stay unlocked to be asked for approvals.
-const UNTIL_RESTART_SECS: i64 = 100_000_000;
+fn unlock_params(passphrase: &str) -> Value {
+    vec![passphrase.into(), Value::from(UNTIL_RESTART_SECS)].into()
+}
 
-fn try_unlock(wallet: &Node<'_>, passphrase: &str) -> Result<bool, CliError> {
-    let unlocked =
-        wallet.submit("walletpassphrase", vec![passphrase.into(), Value::from(UNTIL_RESTART_SECS)].into())?;
+pub fn try_unlock(wallet: &Node<'_>, passphrase: &str) -> Result<bool, CliError> {
+    let unlocked = wallet.submit("walletpassphrase", unlock_params(passphrase))?;
     if unlocked.is_some() {
         say("The share is unlocked until walletlock or a restart; -walletpassphrasefile unlocks it at start.");
     }
@@ -35,8 +36,37 @@ pub fn unlock(wallet: &Node<'_>) -> Result<Option<Passphrase>, CliError> {
     }
 }
 
-/// Encrypts the share with a new passphrase and unlocks it. Returns `None` if the operator skips that.
-pub fn set(wallet: &Node<'_>) -> Result<Option<Passphrase>, CliError> {
+/// Unlocks several shares, and asks only for those that the previous passphrase does not fit.
+pub fn unlock_all(wallets: &[Node<'_>]) -> Result<(), CliError> {
+    let mut previous: Option<Passphrase> = None;
+    for wallet in wallets {
+        let retry = previous.as_ref().map(|passphrase| wallet.attempt("walletpassphrase", unlock_params(passphrase)));
+        if retry.transpose()?.is_some_and(|unlocked| unlocked.is_ok()) {
+            say(&format!("It also unlocks wallet \"{}\".", wallet.wallet.as_deref().unwrap_or_default()));
+        } else {
+            previous = unlock(wallet)?;
+        }
+    }
+    Ok(())
+}
+
+fn try_encrypt(wallet: &Node<'_>, passphrase: &str) -> Result<bool, CliError> {
+    let is_encrypted = wallet.submit("encryptwallet", Value::arr([passphrase]))?.is_some();
+    if is_encrypted {
+        try_unlock(wallet, passphrase)?;
+    }
+    Ok(is_encrypted)
+}
+
+/// Encrypts the share and unlocks it. `previous` is another wallet's passphrase, which the operator may use again.
+/// Returns `None` if the operator skips the step.
+pub fn set(wallet: &Node<'_>, previous: Option<&Passphrase>) -> Result<Option<Passphrase>, CliError> {
+    if let Some(passphrase) = previous
+        && confirm("Use the previous wallet's passphrase?")?
+        && try_encrypt(wallet, passphrase)?
+    {
+        return Ok(Some(passphrase.clone()));
+    }
     say("Without a passphrase, a stolen disk is a stolen share. It cannot be reset, so write it down.");
     loop {
         let passphrase = ask_secret("New passphrase (Enter skips this step)")?;
@@ -45,8 +75,7 @@ pub fn set(wallet: &Node<'_>) -> Result<Option<Passphrase>, CliError> {
         }
         if ask_secret("Repeat it")? != passphrase {
             say("The two passphrases differ.");
-        } else if wallet.submit("encryptwallet", Value::arr([passphrase.as_str()]))?.is_some() {
-            try_unlock(wallet, &passphrase)?;
+        } else if try_encrypt(wallet, &passphrase)? {
             return Ok(Some(passphrase));
         }
     }

@@ -14,7 +14,7 @@ use super::checklist::Checklist;
 use super::format::{count, now, shell_word};
 use super::members::Members;
 use super::node::{Node, decode, items, text};
-use super::{CliError, Outcome, progress};
+use super::{CliError, Outcome, all_wallets, progress};
 use crate::json::Value;
 use view::View;
 
@@ -37,6 +37,10 @@ pub fn run(node: &Node<'_>, words: &[String]) -> Result<Outcome, CliError> {
     }
     if wallets.is_empty() {
         sections.push(joined(&without_wallet(node, &members, &chain)?));
+    }
+    let unfinished = all_wallets::unfinished_lines(node);
+    if !unfinished.is_empty() {
+        sections.push(joined(&unfinished));
     }
     Ok(Outcome { text: sections.join("\n\n"), code: 0 })
 }

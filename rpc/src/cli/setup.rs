@@ -1,21 +1,28 @@
-//! `-setup`: guides an operator from a new node to a member with a policy, a passphrase and a verified backup.
+//! `-setup`: guides an operator from a new node to a member with a policy, a passphrase and a verified backup
+//! in each of its wallets.
 //!
 //! It keeps no state. Each step asks the node whether it is done, so a second run continues where the first one stopped.
 
 mod backup;
 mod codes;
+mod console;
 mod create;
 mod fallback;
+mod from_folder;
+mod missing;
 mod policy;
 mod recover;
+mod recovery_key;
+
+use std::io::IsTerminal as _;
 
 use super::checklist::Checklist;
 use super::format::shell_word;
 use super::members::Members;
 use super::node::{Node, is_locked};
+use super::passphrase::Passphrase;
 use super::terminal::{choose, confirm, heading, say};
 use super::{CliError, Outcome, passphrase, progress};
-use crate::json::Value;
 
 #[derive(Clone, Copy)]
 enum Goal {
@@ -24,28 +31,61 @@ enum Goal {
     Join,
     Recover,
     Restore,
+    RestoreFolder,
 }
 
-const GOALS: [(&str, Goal); 5] = [
+const GOALS: [(&str, Goal); 6] = [
     ("Create a new wallet. One member chooses this, and the others choose 2.", Goal::Create),
     ("Join a wallet that another member creates, or adds this node to.", Goal::Join),
     ("Recover a member that lost its disk, with the help of the others.", Goal::Recover),
     ("Restore a member from its backup file.", Goal::Restore),
     ("Like 1, with a fallback key that can spend the coins if the quorum is lost.", Goal::CreateWithFallback),
+    ("Restore a member from its backup folder, with the 24 words of its recovery key.", Goal::RestoreFolder),
 ];
 
 pub fn run(node: &Node<'_>, words: &[String]) -> Result<Outcome, CliError> {
-    if !words.is_empty() {
-        return Err(CliError::other("-setup takes no arguments"));
-    }
-    say(&format!("Keyless set-up on {}. You can stop with Ctrl-C; this command then resumes.", node.own()?.network));
-    let name = match existing_wallet(node)? {
-        Some(name) => Some(name),
-        None => obtain_share(node)?,
+    let restores_folder = match words {
+        [] => false,
+        [word] if word == "backups" => return recovery_key::change(node).map(|()| Outcome::default()),
+        [word] if word == "console" => return console::enable(node).map(|()| Outcome::default()),
+        [word] if word == "restore" => true,
+        _ => return Err(CliError::other("-setup takes no arguments other than \"backups\", \"console\" or \"restore\"")),
     };
-    if let Some(name) = name {
-        protect(&node.for_wallet(Some(&name)))?;
+    say(&format!("Keyless set-up on {}. You can stop with Ctrl-C; this command then resumes.", node.own()?.network));
+    let is_for_all = node.options.wallet().is_none();
+    let has_begun = !member_wallets(node)?.is_empty() || (is_for_all && missing::has_open_places(node)?);
+    if restores_folder {
+        from_folder::restore(node)?;
+    } else if !has_begun && !obtain_share(node)? {
+        return Ok(Outcome::default());
     }
+    if is_for_all {
+        missing::obtain(node)?;
+    }
+    let names = member_wallets(node)?;
+    // A script's answers do not expect the optional questions.
+    let is_interactive = std::io::stdin().is_terminal();
+    let mut wallets = Vec::new();
+    let mut passphrase = None;
+    for name in &names {
+        let wallet = node.for_wallet(Some(name));
+        if names.len() > 1 {
+            heading(&format!("Wallet \"{name}\""));
+        }
+        if wallet.quorum()?.removed {
+            let removed = format!("The quorum goes on without this member. {}", erase_hint(&wallet, ""));
+            if names.len() == 1 {
+                return Err(CliError::other(removed));
+            }
+            say(&removed);
+            continue;
+        }
+        let typed = protect(&wallet, passphrase.as_ref())?;
+        back_up(&wallet, typed.as_ref(), is_interactive && wallets.is_empty())?;
+        passphrase = typed.or(passphrase);
+        wallets.push(wallet);
+    }
+    finish(node, &wallets)?;
     Ok(Outcome::default())
 }
 
@@ -57,19 +97,10 @@ fn member_wallets(node: &Node<'_>) -> Result<Vec<String>, CliError> {
     Ok(names.filter(|name| wanted.as_ref().is_none_or(|wanted| wanted == name)).collect())
 }
 
-fn existing_wallet(node: &Node<'_>) -> Result<Option<String>, CliError> {
-    let mut names = member_wallets(node)?;
-    if names.len() < 2 {
-        return Ok(names.pop());
-    }
-    let entries: Vec<(&str, &String)> = names.iter().map(|name| (name.as_str(), name)).collect();
-    Ok(Some((*choose("Which wallet?", &entries)?).clone()))
-}
-
-/// Makes this node a member of a wallet, and returns the wallet's name. Returns `None` if it is not loaded yet.
-fn obtain_share(node: &Node<'_>) -> Result<Option<String>, CliError> {
-    if let Some(name) = recover::resume(node)? {
-        return Ok(Some(name));
+/// Makes this node a member of a wallet. Returns false if a restored wallet is not loaded yet.
+fn obtain_share(node: &Node<'_>) -> Result<bool, CliError> {
+    if recover::resume(node)? {
+        return Ok(true);
     }
     heading("What do you want to do?");
     let goal = match node.remote_wallets()?.first().map(|lost| &lost.wallet) {
@@ -82,29 +113,32 @@ fn obtain_share(node: &Node<'_>) -> Result<Option<String>, CliError> {
         }
         _ => *choose("Choice", &GOALS)?,
     };
-    codes::introduce(node)?;
+    if !matches!(goal, Goal::RestoreFolder) {
+        codes::introduce(node)?;
+    }
     match goal {
+        Goal::RestoreFolder => from_folder::restore(node).map(|()| true),
         Goal::Create | Goal::CreateWithFallback => {
             codes::exchange(node, codes::Offer::Code)?;
-            create::create(node, matches!(goal, Goal::CreateWithFallback)).map(Some)
+            create::create(node, matches!(goal, Goal::CreateWithFallback)).map(|_| true)
         }
         Goal::Join => {
             codes::exchange(node, codes::Offer::Code)?;
-            create::join(node).map(Some)
+            create::join(node).map(|_| true)
         }
-        Goal::Recover => recover::repair(node).map(Some),
+        Goal::Recover => recover::repair(node).map(|()| true),
         Goal::Restore => {
             codes::exchange(node, codes::Offer::Nothing)?;
-            backup::restore(node)
+            let is_loaded = backup::restore(node)?.is_some();
+            // Only the other members know which further wallets this member has.
+            recover::wait_for_helpers(node)?;
+            Ok(is_loaded)
         }
     }
 }
 
-/// The steps that every member takes for its own share.
-fn protect(wallet: &Node<'_>) -> Result<(), CliError> {
-    if wallet.quorum()?.removed {
-        return Err(CliError::other(format!("The quorum goes on without this member. {}", erase_hint(wallet, ""))));
-    }
+/// The steps that every member takes for its own share. Returns the share's passphrase, if the operator has typed it.
+fn protect(wallet: &Node<'_>, previous: Option<&Passphrase>) -> Result<Option<Passphrase>, CliError> {
     let policy = wallet.policy()?;
     // Setting a policy is the first step after the comparison, so it also records that.
     if policy.version == 0 {
@@ -115,7 +149,7 @@ fn protect(wallet: &Node<'_>) -> Result<(), CliError> {
     let mut known_passphrase = None;
     if !Checklist::load(wallet)?.passphrase {
         heading("Set a passphrase");
-        known_passphrase = passphrase::set(wallet)?;
+        known_passphrase = passphrase::set(wallet, previous)?;
     } else if is_locked(&wallet.get("getwalletinfo")?) {
         heading("Unlock the share");
         known_passphrase = passphrase::unlock(wallet)?;
@@ -123,12 +157,20 @@ fn protect(wallet: &Node<'_>) -> Result<(), CliError> {
     if wallet.quorum()?.behind {
         recover::catch_up(wallet)?;
     }
-    let checklist = Checklist::load(wallet)?;
-    if !checklist.backup_verified {
-        backup::make(wallet, checklist.passphrase, known_passphrase)?;
+    Ok(known_passphrase)
+}
+
+fn back_up(wallet: &Node<'_>, passphrase: Option<&Passphrase>, offers_key: bool) -> Result<(), CliError> {
+    let has_new_key = offers_key && recovery_key::offer(wallet)?;
+    let is_automatic = recovery_key::wait_for_file(wallet)?;
+    if has_new_key {
+        console::offer(&wallet.for_wallet(None))?;
     }
-    fallback::export(wallet)?;
-    finish(wallet)
+    let checklist = Checklist::load(wallet)?;
+    if !is_automatic && !checklist.backup_verified {
+        backup::make(wallet, checklist.passphrase, passphrase.cloned())?;
+    }
+    fallback::export(wallet)
 }
 
 fn compare_fingerprint(wallet: &Node<'_>) -> Result<(), CliError> {
@@ -154,19 +196,30 @@ fn erase_hint(wallet: &Node<'_>, force: &str) -> String {
     format!("To erase this share: {}", wallet.command(&format!("deleteshare {name} {name}{force}")))
 }
 
-fn finish(wallet: &Node<'_>) -> Result<(), CliError> {
-    let checklist = Checklist::load(wallet)?;
-    heading(&format!("Checklist for wallet \"{}\"", wallet.wallet.as_deref().unwrap_or_default()));
-    checklist.lines().for_each(|line| say(&line));
-    if let Some(sync) = progress::sync(&wallet.call("getblockchaininfo", Value::Null)?) {
-        say(&format!("{sync}. The member signs once that is done: {}", wallet.command("-progress")));
+fn finish(node: &Node<'_>, wallets: &[Node<'_>]) -> Result<(), CliError> {
+    let missing = missing::list(node)?;
+    let mut is_complete = !wallets.is_empty() && missing.is_empty();
+    for wallet in wallets {
+        let checklist = Checklist::load(wallet)?;
+        heading(&format!("Checklist for wallet \"{}\"", wallet.wallet.as_deref().unwrap_or_default()));
+        checklist.lines().for_each(|line| say(&line));
+        is_complete &= checklist.is_done();
     }
-    if checklist.is_done() {
+    missing.iter().filter_map(|row| row.summary.as_deref()).for_each(say);
+    if Members::load(node)?.others.iter().all(|peer| !peer.online) {
+        say("No other member is connected, so this node cannot tell whether it lacks a further wallet.");
+    }
+    if let Some(sync) = progress::sync(&node.get("getblockchaininfo")?) {
+        say(&format!("{sync}. The member signs once that is done: {}", node.command("-progress")));
+    }
+    if is_complete {
         say("Set-up is complete.");
-        say(&format!("  See the quorum:   {}", wallet.command("-quorum")));
-        say(&format!("  Answer requests:  {}", wallet.command("-approve")));
+        say(&format!("  See the quorum:   {}", node.command("-quorum")));
+        say(&format!("  Answer requests:  {}", node.command("-approve")));
+        let opens_console = if console::is_on(node)? { "-ui" } else { "-setup console" };
+        say(&format!("  Use a browser:    {}", node.command(opens_console)));
     } else {
-        say(&format!("Set-up is not complete. To continue: {}", wallet.command("-setup")));
+        say(&format!("Set-up is not complete. To continue: {}", node.command("-setup")));
     }
     Ok(())
 }

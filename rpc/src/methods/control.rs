@@ -47,6 +47,9 @@ pub(super) const METHODS: &[Declaration] = &[
     node("createconsolelink", Category::Hidden, Viewer, Quick, answer!(create_console_link)).ours().about(&[
         "Returns a URL that logs the calling user in to the web console (-ui). It works once, within five minutes.",
     ]),
+    node("enableconsole", Category::Hidden, Administrator, Quick, answer!(enable_console)).ours().about(&[
+        "Turns the web console on, on loopback, now and at later starts. The option ui=0 turns it off again.",
+    ]),
     node("enumeratesigners", Category::Hidden, Administrator, Quick, answer!(enumerate_signers))
         .about(&["External signers: none here, the quorum signs."]),
     node("getzmqnotifications", Category::Zmq, Administrator, Quick, answer!(zmq_notifications)).about(&[ZMQ_HELP]),
@@ -75,7 +78,12 @@ async fn uptime(ctx: Ctx, _args: Args) -> RpcResult {
 
 async fn create_console_link(ctx: Ctx, _args: Args) -> RpcResult {
     let link = ctx.services.control.console_link(&ctx.user);
-    link.map(Value::from).ok_or_else(|| RpcError::misc("The web console is off. Restart the node with -ui."))
+    link.map(Value::from).ok_or_else(|| RpcError::misc("The web console is off. Restart the node with -ui, or run keyless-cli -setup console."))
+}
+
+async fn enable_console(ctx: Ctx, _args: Args) -> RpcResult {
+    ctx.services.control.enable_console().await?;
+    Ok(Value::Null)
 }
 
 async fn enumerate_signers(_ctx: Ctx, _args: Args) -> RpcResult {

@@ -39,7 +39,7 @@ pub use members::{DecodedSetupCode, MemberLabel, SetupRequest, SetupState};
 pub use payments::{ApprovalContext, EarlierAnswer, PaymentOutcome, PaymentRecord, PaymentVersion};
 #[doc(hidden)]
 pub use query::Asked;
-pub(crate) use query::ask;
+pub(crate) use query::{ask, ask_node};
 pub use records::{
     BackupStatus, Balances, BlockRef, BookEntries, BookEntry, CoinState, DescriptorView, InBlock, KeyView, Ledger,
     LedgerInfo, Movement, Outline, PaperStatus, Purpose, Replaceable, Unspent, UnspentFilter, WalletTx,
@@ -326,6 +326,10 @@ pub trait Wallets: Send + Sync {
     fn setup_state(&self) -> SetupState {
         SetupState::default()
     }
+    #[doc(hidden)]
+    fn backup_settings(&self) -> Option<keyless_api::shares::BackupSettings> {
+        None
+    }
     /// Names this node and opens its co-signer port.
     async fn set_up_cosigner(&self, _request: SetupRequest) -> Result<()> {
         Err(RpcError::wallet(NO_SETUP_CODES))
@@ -345,6 +349,9 @@ pub trait Wallets: Send + Sync {
     fn describe_members(&self, text: &str) -> String {
         text.to_owned()
     }
+    /// Answers the queries that need no loaded wallet, as [`WalletHandle::answer`] does those that need one.
+    #[doc(hidden)]
+    async fn answer(&self, _asked: &mut Asked) {}
 }
 
 const NO_REVIEWED_PAYMENTS: &str = "Error: this wallet does not support sendpsbt";

@@ -11,6 +11,7 @@ pub(super) mod memos;
 mod moves;
 mod notes;
 mod paging;
+mod scope;
 mod search;
 mod statement;
 mod summary;
@@ -22,6 +23,12 @@ const COUNT: Param = opt("count", Kind::Num, "How many entries to return, at mos
 const SKIP: Param = opt("skip", Kind::Num, "How many entries to skip first.").default("0");
 const FROM: Param = opt("from", Kind::Str, "The first day, as YYYY-MM-DD in UTC.").text().default("the beginning");
 const TO: Param = opt("to", Kind::Str, "The last day, which is included.").text().default("no limit");
+const PREDECESSORS: Param = opt(
+    "predecessors",
+    Kind::Bool,
+    "Include the wallets that were retired for this one. A move between related wallets is then a \"move\" in each.",
+)
+.default("false");
 const NOTED: Param = req("txid", Kind::Hex, "The ID of a transaction of the wallet.");
 
 pub(super) const METHODS: &[Declaration] = &[
@@ -53,6 +60,7 @@ pub(super) const METHODS: &[Declaration] = &[
                     "One row for each payment, with its fee bumps and its cancellation as versions."
                 )
                 .default("false"),
+                PREDECESSORS,
             ]),])
         .examples(&["[]", r#"[{"search":"rent","from":"2025-01-01"}]"#]),
     own("getavailablebalance", Viewer, Quick, answer!(coins::getavailablebalance)).about(&[
@@ -117,8 +125,17 @@ pub(super) const METHODS: &[Declaration] = &[
             "A block with an earlier time than one before it in the statement takes that later time, so every period \
              closes with the balance after some block.",
             "Text that a spreadsheet would run as a formula gets an apostrophe in front.",
+            "A statement of several wallets has their total balance, and a last column with each row's wallet.",
         ])
-        .params(params![FROM, TO,])
+        .params(params![
+            FROM,
+            TO,
+            OPTIONS.oneline("options").inner(params![
+                PREDECESSORS,
+                opt("balances", Kind::Bool, "Add a row for the opening balance, and one for the closing balance.")
+                    .default("false"),
+            ]),
+        ])
         .examples(&[r#"["2025-01-01","2025-03-31"]"#]),
     own("exportlabels", Viewer, Quick, answer!(bip329::exportlabels))
         .about(&["Returns the wallet's labels, notes and locked coins in the format of BIP329."])

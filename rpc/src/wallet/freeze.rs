@@ -1,5 +1,6 @@
 //! The emergency stop: `freezewallet` and `unfreezewallet`.
 
+use keyless_api::all_wallets::Action;
 use keyless_api::quorum::Frozen;
 
 use crate::args::Args;
@@ -7,6 +8,7 @@ use crate::backend::Ctx;
 use crate::declaration::prelude::*;
 use crate::error::{RpcError, code};
 
+use super::all_wallets::left_out;
 use super::backend::Result;
 use super::select;
 
@@ -47,12 +49,14 @@ fn wallet_name(ctx: &Ctx) -> Result<String> {
 
 async fn freezewallet(ctx: Ctx, args: Args) -> Result<Frozen> {
     let name = wallet_name(&ctx)?;
-    let warnings = ctx.wallets()?.freeze(&name, args.str(0)?).await?;
+    let mut warnings = ctx.wallets()?.freeze(&name, args.str(0)?).await?;
+    warnings.extend(left_out(&ctx, Action::Freeze.into(), &name).await);
     Ok(Frozen { wallet: name, frozen: true, warnings })
 }
 
 async fn unfreezewallet(ctx: Ctx, _args: Args) -> Result<Frozen> {
     let name = wallet_name(&ctx)?;
-    let warnings = ctx.wallets()?.unfreeze(&name).await?;
+    let mut warnings = ctx.wallets()?.unfreeze(&name).await?;
+    warnings.extend(left_out(&ctx, Action::Unfreeze.into(), &name).await);
     Ok(Frozen { wallet: name, frozen: false, warnings })
 }

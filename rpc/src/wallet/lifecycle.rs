@@ -4,6 +4,7 @@
 
 use std::path::Path;
 
+use keyless_api::all_wallets::Action;
 use keyless_api::number::Decimal;
 use keyless_api::shares::{
     BackupCheck, Erased, Outcome, Refreshed, RemoteMember, RemoteWallet, Repaired, Reshared, Suspension,
@@ -14,6 +15,7 @@ use crate::backend::Ctx;
 use crate::declaration::prelude::*;
 use crate::error::{Reason, RpcError};
 
+use super::all_wallets::{Task, left_out, others_remaining};
 use super::backend::{self, Redealt, Result};
 use super::select;
 
@@ -175,7 +177,8 @@ fn outcome(Redealt { milliseconds, absent, warnings, .. }: Redealt) -> Outcome {
 
 async fn refreshshares(ctx: Ctx, _args: Args) -> Result<Refreshed> {
     let wallet = select::wallet(&ctx)?;
-    let done = wallet.refresh_shares().await?;
+    let mut done = wallet.refresh_shares().await?;
+    done.warnings.extend(left_out(&ctx, Action::Refresh.into(), wallet.name()).await);
     Ok(Refreshed { epoch: done.epoch, outcome: outcome(done) })
 }
 
@@ -188,7 +191,13 @@ async fn resharequorum(ctx: Ctx, args: Args) -> Result<Reshared> {
     let done = match select::wallet(&ctx) {
         Ok(wallet) => {
             let (threshold, members) = requested()?;
-            wallet.reshare(threshold, &members).await?
+            let before = wallet.quorum().await?.map(|quorum| quorum.members).unwrap_or_default();
+            let mut done = wallet.reshare(threshold, &members).await?;
+            for leaver in before.iter().filter(|member| !members.contains(&member.peerid)) {
+                let task = Task::about(Action::Replace, &leaver.peerid);
+                done.warnings.extend(others_remaining(&ctx, task, wallet.name()).await);
+            }
+            done
         }
         // The call may repeat one that has since removed this member, which unloads the wallet.
         Err(error) => {
@@ -202,10 +211,11 @@ async fn resharequorum(ctx: Ctx, args: Args) -> Result<Reshared> {
 async fn repairshare(ctx: Ctx, args: Args) -> Result<Repaired> {
     let lost = args.opt_str(1)?.map(|lost| select::member(&ctx, lost)).transpose()?;
     let (name, lost) = (args.str(0)?, lost.as_deref());
-    let done = match args.opt_str(2)?.filter(|fingerprint| !fingerprint.is_empty()) {
+    let mut done = match args.opt_str(2)?.filter(|fingerprint| !fingerprint.is_empty()) {
         Some(fingerprint) => ctx.wallets()?.repair_share_of(name, lost, fingerprint).await?,
         None => ctx.wallets()?.repair_share(name, lost).await?,
     };
+    done.warnings.extend(others_remaining(&ctx, Action::Restore.into(), name).await);
     Ok(repaired(done))
 }
 
@@ -230,14 +240,16 @@ async fn suspendcosigner(ctx: Ctx, args: Args) -> Result<Suspension> {
     let reason = args.opt_str(1)?.unwrap_or_default();
     let peerid = select::member(&ctx, args.str(0)?)?;
     wallet.suspend(&peerid, Some(reason)).await?;
-    Ok(Suspension { peerid, suspended: true })
+    let warnings = Vec::from_iter(left_out(&ctx, Task::about(Action::Suspend, &peerid), wallet.name()).await);
+    Ok(Suspension { peerid, suspended: true, warnings })
 }
 
 async fn resumecosigner(ctx: Ctx, args: Args) -> Result<Suspension> {
     let wallet = select::wallet(&ctx)?;
     let peerid = select::member(&ctx, args.str(0)?)?;
     wallet.suspend(&peerid, None).await?;
-    Ok(Suspension { peerid, suspended: false })
+    let warnings = Vec::from_iter(left_out(&ctx, Task::about(Action::Resume, &peerid), wallet.name()).await);
+    Ok(Suspension { peerid, suspended: false, warnings })
 }
 
 async fn readmitcosigner(ctx: Ctx, args: Args) -> Result<()> {
@@ -265,8 +277,20 @@ async fn deleteshare(ctx: Ctx, args: Args) -> Result<Erased> {
 }
 
 async fn verifysharebackup(ctx: Ctx, args: Args) -> Result<BackupCheck> {
-    let (check, cause) = ctx.wallets()?.judge_backup(Path::new(args.str(0)?), args.opt_str(1)?).await?;
-    let (backend::BackupCheck { wallet, peerid, epoch, reason }, outdated) =
-        (check, cause == Some(Reason::ShareOutdated));
-    Ok(BackupCheck { valid: reason.is_none(), wallet, peerid, epoch, reason, outdated })
+    let wallets = ctx.wallets()?;
+    let (check, cause) = wallets.judge_backup(Path::new(args.str(0)?), args.opt_str(1)?).await?;
+    let backend::BackupCheck { wallet, peerid, epoch, reason } = check;
+    Ok(BackupCheck {
+        valid: reason.is_none(),
+        wallet,
+        fingerprint: peerid
+            .as_ref()
+            .map(|peerid| wallets.member_label(peerid).fingerprint)
+            .filter(|text| !text.is_empty()),
+        peerid,
+        epoch,
+        reason,
+        outdated: cause == Some(Reason::ShareOutdated),
+        needs_passphrase: cause == Some(Reason::PassphraseNeeded),
+    })
 }

@@ -4,12 +4,15 @@
 
 use std::path::{Path, PathBuf};
 
+use keyless_api::all_wallets::Action;
+
 use crate::args::Args;
 use crate::backend::Ctx;
 use crate::error::{RpcError, code};
 use crate::json::Value;
 use crate::table::RpcResult;
 
+use super::all_wallets::left_out;
 use super::backend::{Encryption, RestoreWallet, Result, WalletHandle};
 use super::{manage, select};
 
@@ -138,5 +141,8 @@ pub(super) async fn restorewallet(ctx: Ctx, args: Args) -> RpcResult {
         force: args.opt_bool(3)?.unwrap_or(false),
         passphrase: args.opt_str(4)?.map(str::to_owned),
     };
-    Ok(manage::loaded_value(&ctx.wallets()?.restore(request).await?))
+    let mut loaded = ctx.wallets()?.restore(request).await?;
+    let missing = left_out(&ctx, Action::Restore.into(), &loaded.name).await;
+    loaded.warnings.extend(missing);
+    Ok(manage::loaded_value(&loaded))
 }

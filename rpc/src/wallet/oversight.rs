@@ -221,6 +221,10 @@ fn with_records(
 ) -> Result<Request, RpcError> {
     let known = wallet.approval_context(&row.approval.id);
     let replaces = replacements::of_request(wallet, &row, &known, network);
+    let foreign_address = match row.approval.signer.as_ref().filter(|_| known.proven.is_some()) {
+        Some(script) => !select::query(wallet, |ledger| ledger.is_mine(script))?,
+        None => false,
+    };
     let reviewed = outside.and_then(|_| replacements::requested(&row));
     let payments = row.approval.payments.clone();
     let fee = row.approval.fee;
@@ -234,6 +238,7 @@ fn with_records(
         answers: known.answers.into_iter().map(answer_row).collect(),
         obstacle: known.obstacle,
         proven: known.proven,
+        foreign_address,
         unknown_text: known.has_unknown_text,
         descriptor: known.descriptor,
         ..pending_row(row, network)

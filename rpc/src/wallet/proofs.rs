@@ -10,7 +10,7 @@ use keyless_api::proofs::SignedProof;
 use tss_wallet::proof;
 
 use super::backend::{CoinState, Ledger, PsbtOptions, Result};
-use super::{params, select};
+use super::{params, psbt, select};
 use crate::args::{self, Args};
 use crate::backend::Ctx;
 use crate::declaration::prelude::*;
@@ -46,7 +46,12 @@ async fn signmessageproof(ctx: Ctx, args: Args) -> Result<SignedProof> {
     let (text, coins) = (args.str(1)?, coins(args.get(2))?);
     let (is_mine, amount) = select::query(wallet.as_ref(), |ledger| (ledger.is_mine(&script), total(ledger, &coins)))?;
     let signer = wallet.scripts().filter(|_| is_mine);
-    let signer = signer.ok_or_else(|| RpcError::wallet("Private key not available"))?;
+    let signer = signer.ok_or_else(|| {
+        RpcError::wallet(
+            "Private key not available: the address is not this wallet's. For a multisig's address, have its watching wallet \
+             draft a BIP322 PSBT, and sign that with walletprocesspsbt",
+        )
+    })?;
     let amount = amount?;
 
     let to_spend = proof::to_spend(&script, text);
@@ -65,9 +70,20 @@ async fn signmessageproof(ctx: Ctx, args: Args) -> Result<SignedProof> {
     let signature = match &tx.input[..] {
         [only] if script.is_witness_program() => format!("smp{}", STANDARD.encode(serialize(&only.witness))),
         [_] => format!("ful{}", STANDARD.encode(serialize(&tx))),
-        _ => format!("pof{}", signed.base64),
+        _ => format!("pof{}", without_segwit_parents(&signed.base64)?),
     };
     Ok(SignedProof { signature, amount: (!coins.is_empty()).then_some(amount) })
+}
+
+/// A segwit signature commits to its coin's amount, and the verifier looks the coin up. A parent can have 100 kB.
+fn without_segwit_parents(base64: &str) -> Result<Psbt> {
+    let (mut proof, _) = psbt::decode(base64).map_err(|error| RpcError::internal(error.to_string()))?;
+    for (input, spent) in proof.inputs.iter_mut().zip(&proof.unsigned_tx.input).skip(1) {
+        if let Some(parent) = input.non_witness_utxo.take_if(|_| input.final_script_witness.is_some()) {
+            input.witness_utxo = parent.output.get(spent.previous_output.vout as usize).cloned();
+        }
+    }
+    Ok(proof)
 }
 
 fn coins(options: &Value) -> Result<Vec<OutPoint>> {

@@ -7,6 +7,7 @@ use keyless_api::members::{Added, Cosigner, Link, OwnInfo, PeerLink, Removed, Se
 use keyless_api::named;
 use keyless_api::number::Decimal;
 use keyless_api::quorum::{Aborted, BackupState, Key, Member, QuorumInfo, Session};
+use keyless_api::shares::CurrentBackupFile;
 
 use crate::args::Args;
 use crate::backend::Ctx;
@@ -16,7 +17,7 @@ use crate::error::{Reason, RpcError, code};
 use super::backend::{
     self, CosignerLink, MemberState, QuorumMember, Result, SetupRequest, ShareChange, SigningSession, ask,
 };
-use super::{fallback, prefix, select};
+use super::{fallback, prefix, relatives, select};
 
 pub(super) const METHODS: &[Declaration] = &[
     own("getcosignerinfo", Viewer, Quick, answer!(getcosignerinfo)).about(&[
@@ -133,6 +134,7 @@ async fn getcosignerinfo(ctx: Ctx, _args: Args) -> Result<OwnInfo> {
         network: info.network,
         setupcode: setup.code,
         listening: setup.listening,
+        backups: wallets.backup_settings(),
     })
 }
 
@@ -256,16 +258,19 @@ async fn getquoruminfo(ctx: Ctx, _args: Args) -> Result<QuorumInfo> {
         behind: status.behind,
         removed: status.removed,
         backup_verified: status.backup_verified,
+        backup_file: ask(wallet.as_ref(), CurrentBackupFile).await.ok().flatten(),
         refuses: wallet.refuses().await?,
         allows_old_ecdsa: wallet.allows_old_ecdsa().await?,
         imported_keys: select::query(wallet.as_ref(), |ledger| ledger.imported_key_descriptors())?,
         fallback: fallback::describe(wallet.as_ref()),
         successor: wallet.successor(),
+        relatives: relatives::of(&ctx, wallet.as_ref()).await.into_iter().map(relatives::Relative::shown).collect(),
+        superseded_by: relatives::superseded_by(wallet.as_ref()).await,
         backup: wallet.backup_status().await?.map(backup),
         paper_epoch: paper.map(|paper| paper.epoch),
         paper_outdated: paper.map(|paper| paper.is_outdated),
         warnings: warnings.iter().map(|warning| warning.message.clone()).collect(),
-        warning_details: warnings.into_iter().map(backend::Warning::shown).collect(),
+        warning_details: backend::Warning::all_shown(&warnings),
     })
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use keyless_api::quorum::Relatives;
+use keyless_api::quorum::{RelatedWallet, Relation, Relatives, SupersededBy};
 
 use super::backend::{WalletHandle, ask};
 use crate::backend::Ctx;
@@ -12,6 +12,18 @@ pub(super) struct Relative {
     pub is_predecessor: bool,
     /// `None` if it is not loaded.
     pub wallet: Option<Arc<dyn WalletHandle>>,
+}
+
+impl Relative {
+    pub(super) fn shown(self) -> RelatedWallet {
+        let relation = if self.is_predecessor { Relation::Predecessor } else { Relation::Successor };
+        RelatedWallet { wallet: self.name, relation, loaded: self.wallet.is_some() }
+    }
+}
+
+/// The name of the wallet that is now in use in this one's place.
+pub(super) async fn superseded_by(wallet: &dyn WalletHandle) -> Option<String> {
+    ask(wallet, SupersededBy).await.unwrap_or_default()
 }
 
 pub(super) async fn of(ctx: &Ctx, wallet: &dyn WalletHandle) -> Vec<Relative> {

@@ -4,22 +4,32 @@
 
 use std::time::Duration;
 
+use keyless_api::all_wallets::{Action, the_wallets};
 use keyless_api::shares::{Admission, Recovered};
 use tokio::time::{Instant, sleep};
 
-use super::backend::{Result, Wallets};
+use super::all_wallets::{Task, left_out};
+use super::backend::{DecodedSetupCode, Result, Wallets};
 use super::lifecycle::repaired;
 use super::select;
 use crate::args::{self, Args};
 use crate::backend::Ctx;
+use crate::declaration::Params;
 use crate::declaration::prelude::*;
 use crate::error::RpcError;
 use crate::json::Value;
-use crate::recovery_line::Recovery;
+use crate::recovery_line::{self, Recovery, is_same_fingerprint};
 
 /// How long the members of the lines get to connect. A repair leaves out those that do not, or says that it needs them.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 const CONNECT_POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+pub(super) const REPLACEMENT: Params = params![
+    req("member", Kind::Str, "The peer ID or name of the member that leaves.").text(),
+    req("code", Kind::Str, "The new machine's setup code. Its name may be that of the member that leaves.").text(),
+    req("fingerprint", Kind::Str, "The new machine's fingerprint, as its operator reads it out in person or by voice.")
+        .text(),
+];
 
 pub(super) const METHODS: &[Declaration] = &[
     own("replacemember", Administrator, Quick, answer!(replacemember))
@@ -31,17 +41,7 @@ pub(super) const METHODS: &[Declaration] = &[
             "The approval lasts a day, or until the shares change. To take it back, use rejectsigning with its ID, \
              and resumecosigner.",
         ])
-        .params(params![
-            req("member", Kind::Str, "The peer ID or name of the member that leaves.").text(),
-            req("code", Kind::Str, "The new machine's setup code. Its name may be that of the member that leaves.")
-                .text(),
-            req(
-                "fingerprint",
-                Kind::Str,
-                "The new machine's fingerprint, as its operator reads it out in person or by voice."
-            )
-            .text(),
-        ])
+        .params(REPLACEMENT)
         .examples(&[r#"["carol","<code>","<fingerprint>"]"#]),
     own("recovershare", Administrator, Waits, answer!(recovershare))
         .about(&[
@@ -58,36 +58,40 @@ pub(super) const METHODS: &[Declaration] = &[
         .examples(&[r#"[["<line1>","<line2>"],"<fingerprint>"]"#]),
 ];
 
-/// Letter case, spaces and hyphens do not matter.
-fn is_same_fingerprint(one: &str, other: &str) -> bool {
-    let digits = |text: &str| text.to_lowercase().replace(|c: char| c.is_whitespace() || c == '-', "");
-    digits(one) == digits(other)
-}
-
-async fn replacemember(ctx: Ctx, args: Args) -> Result<Admission> {
-    let (wallets, wallet) = (ctx.wallets()?, select::wallet(&ctx)?);
-    let (lost, code) = (select::member(&ctx, args.str(0)?)?, args.str(1)?);
+/// Decodes the new machine's setup code, if the operator has heard its fingerprint.
+pub(super) fn confirmed_newcomer(wallets: &dyn Wallets, code: &str, heard: &str) -> Result<DecodedSetupCode> {
     let newcomer = wallets.decode_setup_code(code)?;
     // The error does not show the code's fingerprint, which would invite copying it.
-    if !is_same_fingerprint(args.str(2)?, &newcomer.label.fingerprint) {
+    if !is_same_fingerprint(heard, &newcomer.label.fingerprint) {
         return Err(RpcError::invalid_parameter(
             "The fingerprint is not that of this setup code. Have the new machine's operator read out all 16 digits again. \
              If it still differs, the code is not theirs. Nothing was changed",
         ));
     }
+    Ok(newcomer)
+}
+
+pub(super) fn suspension_reason(newcomer: &DecodedSetupCode) -> String {
+    format!("to be replaced by {}", newcomer.label.name.as_deref().unwrap_or("a new machine"))
+}
+
+async fn replacemember(ctx: Ctx, args: Args) -> Result<Admission> {
+    let (wallets, wallet) = (ctx.wallets()?, select::wallet(&ctx)?);
+    let (lost, code) = (select::member(&ctx, args.str(0)?)?, args.str(1)?);
+    let newcomer = confirmed_newcomer(&**wallets, code, args.str(2)?)?;
     let quorum = wallet.quorum().await?.filter(|quorum| !quorum.devquorum);
     let quorum = quorum.ok_or_else(|| RpcError::wallet("Error: this wallet has no quorum of nodes"))?;
     select::ensure_unlocked(wallet.as_ref())?;
     let request = wallet.open_replacement(&lost, &newcomer.peerid).await?;
     let (peerid, mut warnings) = wallets.replace_cosigner(code).await?;
-    let successor = newcomer.label.name.as_deref().unwrap_or("a new machine");
-    wallet.suspend(&lost, Some(&format!("to be replaced by {successor}"))).await?;
+    wallet.suspend(&lost, Some(&suspension_reason(&newcomer))).await?;
     if !request.is_approved {
         warnings.extend(wallet.answer_approval(&request.id, None).await?);
     }
     warnings.extend(request.warning);
+    warnings.extend(left_out(&ctx, Task::about(Action::Replace, &lost), wallet.name()).await);
     let recovery = Recovery { wallet: wallet.name().to_owned(), fingerprint: quorum.fingerprint, lost };
-    let line = recovery.line(&wallets.setup_state().code);
+    let line = recovery_line::join(&wallets.setup_state().code, std::slice::from_ref(&recovery));
     Ok(Admission {
         id: request.id,
         peerid,
@@ -98,45 +102,92 @@ async fn replacemember(ctx: Ctx, args: Args) -> Result<Admission> {
     })
 }
 
-/// The setup codes of the lines, and the place that all of them offer.
-fn read_lines<'a>(wallets: &dyn Wallets, lines: &'a [Value]) -> Result<(Vec<&'a str>, Recovery)> {
-    let (mut codes, mut offered) = (Vec::new(), None::<Recovery>);
-    for (number, line) in (1..).zip(lines) {
-        let invalid = |why: &str| RpcError::invalid_parameter(format!("Invalid line {number}: {why}"));
-        let (code, recovery) = Recovery::split(args::str_of(line)?.trim());
-        let recovery = recovery
-            .ok_or_else(|| invalid("it ends early. Use the whole line, which has four parts with / between them"))?;
-        wallets.decode_setup_code(code).map_err(|error| invalid(&error.message))?;
-        if *offered.get_or_insert_with(|| recovery.clone()) != recovery {
-            return Err(invalid(
-                "it names another wallet, fingerprint or member than line 1. Check with the operators whom they replace",
-            ));
-        }
-        codes.push(code);
-    }
-    let none = || RpcError::invalid_parameter("Invalid lines: give the line of each member that stays");
-    Ok((codes, offered.ok_or_else(none)?))
+/// The line of a member that stays.
+pub(super) struct Line<'a> {
+    code: &'a str,
+    /// Never empty.
+    pub places: Vec<Recovery>,
 }
 
-async fn recovershare(ctx: Ctx, args: Args) -> Result<Recovered> {
-    let wallets = ctx.wallets()?;
-    let (codes, Recovery { wallet, fingerprint, lost }) = read_lines(&**wallets, args.arr(0)?)?;
-    if !is_same_fingerprint(args.str(1)?, &fingerprint) {
-        return Err(RpcError::invalid_parameter(
-            "The fingerprint is not that of the wallet in these lines. Have an operator read out all 16 digits again. If \
-             it still differs, the lines are not theirs. Nothing was changed",
-        ));
+fn invalid_line(index: usize, why: &str) -> RpcError {
+    RpcError::invalid_parameter(format!("Invalid line {}: {why}", index + 1))
+}
+
+fn disagreement(index: usize) -> RpcError {
+    let why = "it names another wallet, fingerprint or member than an earlier line. Check with the operators whom they replace";
+    invalid_line(index, why)
+}
+
+pub(super) fn other_fingerprint() -> RpcError {
+    RpcError::invalid_parameter(
+        "The fingerprint is not that of the wallet in these lines. Have an operator read out all 16 digits again. If \
+         it still differs, the lines are not theirs. Nothing was changed",
+    )
+}
+
+/// Reads at least one line. The lines may offer different wallets, but must agree on the member and on each wallet.
+pub(super) fn read_lines<'a>(wallets: &dyn Wallets, texts: &'a [Value]) -> Result<Vec<Line<'a>>> {
+    let mut lines: Vec<Line<'a>> = Vec::new();
+    for (index, text) in texts.iter().enumerate() {
+        let (code, places) = recovery_line::split(args::str_of(text)?.trim());
+        if places.is_empty() {
+            let why = "it ends early. Use the whole line, which has at least four parts with / between them";
+            return Err(invalid_line(index, why));
+        }
+        wallets.decode_setup_code(code).map_err(|error| invalid_line(index, &error.message))?;
+        let contradicts = |earlier: &Recovery| {
+            places
+                .iter()
+                .any(|place| place.lost != earlier.lost || (place.wallet == earlier.wallet && place != earlier))
+        };
+        if lines.iter().flat_map(|line| &line.places).any(contradicts) {
+            return Err(disagreement(index));
+        }
+        lines.push(Line { code, places });
     }
+    if lines.is_empty() {
+        return Err(RpcError::invalid_parameter("Invalid lines: give the line of each member that stays"));
+    }
+    Ok(lines)
+}
+
+/// Adds the members of the lines as co-signers, and returns their peer IDs.
+pub(super) async fn add_helpers(wallets: &dyn Wallets, lines: &[Line<'_>]) -> Result<Vec<String>> {
     let mut helpers = Vec::new();
-    for code in codes {
-        helpers.push(wallets.add_cosigner(code).await?.0);
+    for line in lines {
+        helpers.push(wallets.add_cosigner(line.code).await?.0);
     }
+    Ok(helpers)
+}
+
+pub(super) async fn await_helpers(wallets: &dyn Wallets, helpers: &[String]) -> Result<()> {
     let deadline = Instant::now() + CONNECT_TIMEOUT;
     while Instant::now() < deadline
         && wallets.cosigners().await?.iter().any(|peer| !peer.online && helpers.contains(&peer.peerid))
     {
         sleep(CONNECT_POLL_INTERVAL).await;
     }
-    let done = wallets.repair_share_of(&wallet, Some(&lost), &fingerprint).await?;
-    Ok(Recovered { wallet, repair: repaired(done) })
+    Ok(())
+}
+
+async fn recovershare(ctx: Ctx, args: Args) -> Result<Recovered> {
+    let wallets = ctx.wallets()?.as_ref();
+    let lines = read_lines(wallets, args.arr(0)?)?;
+    let heard = args.str(1)?;
+    let offered = lines.first().map(|line| line.places.clone()).unwrap_or_default();
+    let (chosen, others): (Vec<_>, Vec<_>) =
+        offered.into_iter().partition(|place| is_same_fingerprint(heard, &place.fingerprint));
+    let place = chosen.first().ok_or_else(other_fingerprint)?;
+    if let Some(index) = lines.iter().position(|line| !line.places.contains(place)) {
+        return Err(disagreement(index));
+    }
+    await_helpers(wallets, &add_helpers(wallets, &lines).await?).await?;
+    let mut done = wallets.repair_share_of(&place.wallet, Some(&place.lost), &place.fingerprint).await?;
+    let others =
+        Vec::from_iter(others.into_iter().map(|other| other.wallet).filter(|other| wallets.get(other).is_none()));
+    if !others.is_empty() {
+        let others = the_wallets(&others);
+        done.warnings.push(format!("The lines also offer {others}. To cover all wallets, run recoverallwallets."));
+    }
+    Ok(Recovered { wallet: place.wallet.clone(), repair: repaired(done) })
 }

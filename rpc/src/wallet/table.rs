@@ -35,6 +35,7 @@ pub(crate) const GROUPS: &[Group] = &[
     ("Shares and membership", super::lifecycle::METHODS),
     ("Replacing a member", super::replacing::METHODS),
     ("Emergency stop", super::freeze::METHODS),
+    ("All wallets at once", super::all_wallets::METHODS),
     ("Fallback keys", super::fallback::METHODS),
     ("Signing policy", super::policy::METHODS),
     ("Changes of policy", super::loosening::METHODS),

@@ -92,5 +92,11 @@ fn a_phone_shows_the_total_and_a_changed_address_and_a_stalled_payment_names_the
     assert!(office.click(2, "Approvals", "March payroll").contains("Unlock it"));
     carol.call("walletpassphrase", json!(["plum river socket owl", 600]));
     office.read(0, "#status header", "Sent");
+
+    // One tap brings the emergency stop onto the phone's screen.
+    let is_on_screen = |part: &str| format!("{} > 0 && {} <= 740", edge(part, "top"), edge(part, "bottom"));
+    office.browser.until(&phone, &is_on_screen("#stop"));
+    office.browser.click(&phone, "Stop");
+    office.browser.until(&phone, &is_on_screen("#freeze button"));
     assert_eq!(office.browser.problems, Vec::<Value>::new());
 }

@@ -128,7 +128,13 @@ fn operators_verify_and_restore_a_backup_and_replace_a_member() {
     office.quorum.members[BOB] = daves;
     office.quorum.sync_blocks();
     office.click(ALICE, "Share and backup", "New passphrase");
-    office.submit(ALICE, &[("passphrase", PASSPHRASE), ("passphrase2", PASSPHRASE)], "Encrypt the share", "Locked");
+    office.submit(
+        ALICE,
+        &[("passphrase", PASSPHRASE), ("passphrase2", PASSPHRASE)],
+        "Encrypt the share",
+        "until the node restarts",
+    );
+    office.click(ALICE, "Lock now", "Locked");
     office.click(DAVE, "Wallet", "150.00 BTC");
     office.click(DAVE, "Send", "New payment");
     office.submit(DAVE, &[("address", &payee(1)), ("amount", "1"), ("rate", "2")], "Review payment", "1.00 BTC");

@@ -187,6 +187,19 @@ fn three_operators_set_up_receive_send_and_approve_in_a_browser() {
 }
 
 #[test]
+fn setup_turns_the_console_on_until_an_option_turns_it_off() {
+    let mut node = Daemon::start_new(Options::keyless());
+    assert!(super::guided::printed(&node, &["-setup", "console"]).contains("http://127.0.0.1:"));
+    node.restart();
+    assert!(login_link(&node).starts_with("http://127.0.0.1:"));
+    node.options.conf.push("ui=0".to_owned());
+    node.configure();
+    node.restart();
+    node.fail("createconsolelink", json!([])).assert_is(-1, "The web console is off");
+    node.fail("enableconsole", json!([])).assert_is(-1, "ui=0 keeps the web console off");
+}
+
+#[test]
 fn the_console_is_off_by_default_and_leaves_loopback_only_with_rpcallowip() {
     let mut node = Daemon::start_new(Options::keyless());
     node.fail("createconsolelink", json!([])).assert_is(-1, "Restart the node with -ui");

@@ -5,6 +5,7 @@ use std::process::Command;
 
 use keyless_tests::daemon::{built, free_port};
 use keyless_tests::quorum::Discovery;
+use keyless_tests::recovery::OfflineMachine;
 use keyless_tests::terminal::Terminal;
 use keyless_tests::wait::until_true;
 use keyless_tests::{Daemon, Options, Quorum};
@@ -15,18 +16,19 @@ use super::{DEADLINE, INSTANT_RELAY};
 const NAMES: [&str; 3] = ["alice", "bob", "carol"];
 const PASTE: &str = "Paste another member's setup code";
 const FOLDER: &str = "Folder on the node's machine";
-const SAME_WALLET: &str = "Do they see the same wallet fingerprint?";
+pub const PUBLIC_KEY: &str = "The public key that it prints";
+pub const SAME_WALLET: &str = "Do they see the same wallet fingerprint?";
 /// As a Windows editor saves it. The chain has no blocks, so the test signs messages.
 const POLICY: &str = "\u{feff}{\r\n\"messages\": true, \"max_tip_age\": null,\r\n\"rules\": [{\"name\": \"all\", \"action\": \"ask\"}]\r\n}\r\n";
 const RECIPIENT: &str = "bcrt1qqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqdku202";
 
-fn terminal(node: &Daemon, words: &[&str]) -> Terminal {
+pub fn terminal(node: &Daemon, words: &[&str]) -> Terminal {
     let mut command = Command::new(built("keyless-cli"));
     command.arg(format!("-datadir={}", node.datadir().display())).args(words);
     Terminal::start(command)
 }
 
-fn printed(node: &Daemon, words: &[&str]) -> String {
+pub fn printed(node: &Daemon, words: &[&str]) -> String {
     let output = node.cli(&built("keyless-cli"), words);
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).unwrap()
@@ -38,7 +40,7 @@ fn new_node() -> Daemon {
     Daemon::start_new(options.conf("signetchallenge=51").conf("cosignerdiscovery=static").conf("keypool=20"))
 }
 
-fn code_in(text: &str) -> String {
+pub fn code_in(text: &str) -> String {
     text.split_whitespace().find(|word| word.starts_with("keyless1")).unwrap().to_owned()
 }
 
@@ -54,7 +56,7 @@ fn introduce(node: &Daemon, goal: &str, name: &str) -> (Terminal, String) {
     (setup, shown)
 }
 
-fn paste_codes<'a>(setup: &mut Terminal, codes: impl IntoIterator<Item = &'a String>) {
+pub fn paste_codes<'a>(setup: &mut Terminal, codes: impl IntoIterator<Item = &'a String>) {
     for code in codes {
         setup.answer(PASTE, code);
         setup.answer("Does its operator confirm this fingerprint?", "y");
@@ -145,9 +147,11 @@ fn three_operators_set_up_a_signet_wallet_and_replace_a_lost_disk() {
     assert_eq!(nodes[2].call("getsigningpolicy", json!([]))["policy"]["rules"][0]["max_amount"], json!(0.02));
     // A template refuses cross-scheme signatures. A file is set as it is, and -quorum then advises the field.
     assert_eq!(nodes[2].call("getsigningpolicy", json!([]))["policy"]["cross_scheme"], json!(false));
+    assert_eq!(nodes[2].call("getsigningpolicy", json!([]))["policy"]["messages"], json!(true));
     assert_eq!([0, 2].map(|member| printed(&nodes[member], &["-quorum"]).contains("cross_scheme")), [true, false]);
 
     // Bob stops before his backup, and his node restarts. The checklist shows what is left, and -setup resumes there.
+    setups.iter_mut().for_each(|setup| drop(setup.answer(PUBLIC_KEY, "")));
     setups[0].answer(FOLDER, backups.path().join("missing").to_str().unwrap());
     setups[0].expect("missing must exist");
     let shared = tempfile::tempdir().unwrap();
@@ -165,6 +169,7 @@ fn three_operators_set_up_a_signet_wallet_and_replace_a_lost_disk() {
     setups.push(terminal(&nodes[1], &["-setup"]));
     setups[2].answer("Passphrase (Enter leaves it locked)", "wrong");
     setups[2].answer("Passphrase (Enter leaves it locked)", "secret of bob");
+    setups[2].answer(PUBLIC_KEY, "");
     for mut setup in setups {
         back_up(&mut setup, backups.path());
         completes(setup);
@@ -178,25 +183,30 @@ fn three_operators_set_up_a_signet_wallet_and_replace_a_lost_disk() {
     let keys = nodes[0].call("getquoruminfo", json!([]))["ecdsa"].clone();
     nodes[2] = new_node();
     let (mut setup, shown) = introduce(&nodes[2], "3", "carol");
-    let mut helpers: Vec<Terminal> =
-        nodes[..2].iter().map(|node| terminal(node, &["-approve", &code_in(&shown)])).collect();
-    let codes: Vec<String> =
-        helpers.iter_mut().map(|helper| code_in(&helper.expect("Waiting for the request"))).collect();
-    paste_codes(&mut setup, &codes);
-    setup.answer(SAME_WALLET, "y");
-    setup.expect("waiting for approval");
     let fingerprint = nodes[2].call("getcosignerinfo", json!([]))["fingerprint"].clone();
-    for helper in &mut helpers {
+    let admit = |node: &Daemon| {
+        until_true("carol is missed", DEADLINE, || printed(node, &["-quorum"]).contains("2 ready"));
+        let mut helper = terminal(node, &["-approve", &code_in(&shown)]);
         let request = helper.answer("Approve the", "y");
-        let joins = format!("Joins:     carol, fingerprint {}", fingerprint.as_str().unwrap());
-        assert!(request.contains(&joins) && request.contains("Leaves:    carol"), "{request}");
+        let joins = format!("The new machine is carol, fingerprint {}", fingerprint.as_str().unwrap());
+        assert!(request.contains(&joins) && request.contains("It takes the place of carol"), "{request}");
+        let line = code_in(&helper.expect("The approval lasts"));
         assert_eq!(helper.exit_code(), Some(0));
-    }
+        line
+    };
+    paste_codes(&mut setup, &[admit(&nodes[0]), admit(&nodes[1])]);
+    setup.answer(SAME_WALLET, "y");
     setup.answer(SAME_WALLET, "y");
     setup.answer("Policy [1]", "4");
     setup.answer("Policy file", policy);
     set_passphrase(&mut setup, "secret of the new carol");
-    back_up(&mut setup, backups.path());
+    let offline = OfflineMachine::new("none");
+    setup.answer(PUBLIC_KEY, "backupkey1typo");
+    assert!(setup.answer(PUBLIC_KEY, offline.recover("--new-key --words-file words").trim()).contains("mistyped"));
+    setup.answer("Folder for automatic backups", offline.path("missing/carol").to_str().unwrap());
+    setup.answer("Folder for automatic backups", offline.path("carol").to_str().unwrap());
+    setup.expect("is backed up in");
+    assert!(offline.recover("--words-file words carol").contains("The share is good"));
     assert!(!setup.screen().contains("Approve the"), "{}", setup.screen());
     completes(setup);
     assert_eq!(nodes[2].call("getquoruminfo", json!([]))["ecdsa"], keys);
@@ -213,6 +223,7 @@ fn three_operators_set_up_a_signet_wallet_and_replace_a_lost_disk() {
     setup.answer("Backup file", backup.to_str().unwrap());
     setup.answer("Its passphrase", "secret of bob");
     setup.answer("Passphrase (Enter leaves it locked)", "secret of bob");
+    setup.answer(PUBLIC_KEY, "");
     // The restore has verified that file, so no new backup is due.
     completes(setup);
     until_true("bob is back", DEADLINE, || printed(&nodes[0], &["-quorum"]).contains("3 ready: it can sign"));
@@ -287,6 +298,7 @@ fn two_operators_agree_on_a_fallback_key_and_save_its_instructions() {
     bob.answer("New passphrase", "");
     let rules = nodes[1].call("getsigningpolicy", json!([]))["policy"]["rules"].take();
     assert_eq!((&rules[0]["fee_budget"]["seconds"], &rules[1]["action"]), (&json!(2_592_000), &json!("ask")));
+    bob.answer(PUBLIC_KEY, "");
     bob.answer(FOLDER, "");
     let file = nodes[1].datadir().join("fallback.txt");
     bob.answer("New file", file.to_str().unwrap());

@@ -28,7 +28,7 @@ const PAYING: &str = "abandontransaction abortsigningsession bumpdeposit bumpfee
     sendpsbt sendrawtransaction sendtoaddress setlabel setreceiverequest signmessage signrawtransactionwithwallet \
     setnote submitpackage walletcreatefundedpsbt walletprocesspsbt movecoins renewcoins signmessageproof";
 /// Some that `help` leaves out.
-const HIDDEN: &str = "createconsolelink generatetoaddress invalidateblock sendmsgtopeer setmocktime";
+const HIDDEN: &str = "createconsolelink enableconsole generatetoaddress invalidateblock sendmsgtopeer setmocktime";
 
 const READING_FORMS: &str = "/audit /export/descriptors /export/history /export/labels /logout /proof";
 const PAYING_FORMS: &str = "/addresses /coins /export/import /policy/test /receive /send /send/confirm \
@@ -72,7 +72,7 @@ fn check_every_method(node: &Daemon) {
     }
     assert!(viewer.is_subset(&payer) && viewer.is_subset(&approver) && viewer.contains("listhistory"));
     assert_eq!(&payer - &viewer, &words(PAYING) & &methods);
-    assert_eq!(&approver - &viewer, words("approvesigning confirmlabel freezewallet rejectsigning"));
+    assert_eq!(&approver - &viewer, words("approvesigning confirmlabel freezeallwallets freezewallet rejectsigning"));
     assert_eq!(administrator, methods);
     let output = node.cli(&built("keyless-cli"), ["-rpcuser=viewer", "-rpcpassword=bitcoin", "getnewaddress"]);
     assert!(String::from_utf8_lossy(&output.stderr).contains("needs the role payer"), "{output:?}");

@@ -175,6 +175,16 @@ fn three_operators_pay_a_list_speed_it_up_cancel_a_payment_and_export_the_books(
     assert_eq!(csv.matches("\"'=Person ").count(), 50, "{csv}");
     assert!(csv.contains("Person 7\",\"Payroll / Slip 7\",-0.007"), "{csv}");
     assert!(csv.contains(&format!("\"'{HOSTILE} / Order 7\"")), "{csv}");
+    // A day without transactions still has its balance.
+    let quiet_day = office.browser.evaluate(&office.tabs[0], "new Date(Date.now() - 30 * 864e5).toISOString()");
+    let quiet_day = &quiet_day.as_str().unwrap()[..10];
+    for field in ["from", "to"] {
+        office.browser.fill(&office.tabs[0], field, quiet_day);
+    }
+    let csv = office.browser.download(&office.tabs[0], "/export/history");
+    let expected = ["00:00:00,,opening", "23:59:59,,closing"]
+        .map(|cells| format!("{quiet_day} {cells} balance,,,,0.00000000,50.00000000"));
+    assert_eq!(Vec::from_iter(csv.lines().skip(1)), expected);
     let exported = office.browser.download(&office.tabs[0], "/export/labels");
     let exported: Vec<Value> = exported.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     assert!(records.iter().all(|record| exported.contains(record)), "{exported:?}");

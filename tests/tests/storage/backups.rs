@@ -126,13 +126,19 @@ fn a_backup_directory_gets_a_verified_file_for_each_share_and_passphrase() {
     node.call("walletpassphrase", json!(["one", 3600]));
     back_up(&quorum.members[0]);
     await_healthy(node, 1);
+    let superseded = files().pop_first().unwrap();
     quorum.members[0].call("refreshshares", json!([]));
     back_up(&quorum.members[0]);
-    await_healthy(node, 2);
+    until_true("the old share's file is named", DEADLINE, || {
+        warnings(node).contains("backup_superseded")
+            && warnings(node).contains(superseded.file_name().unwrap().to_str().unwrap())
+    });
+    fs::remove_file(superseded).unwrap();
+    await_healthy(node, 1);
     node.call("walletlock", json!([]));
     let earlier = files();
     node.call("walletpassphrasechange", json!(["one", "two"]));
-    await_healthy(node, 3);
+    await_healthy(node, 2);
     let newest = files().difference(&earlier).next().unwrap().clone();
     assert!(newest.to_str().unwrap().contains("-epoch1-encrypted-"), "{newest:?}");
 
@@ -141,13 +147,13 @@ fn a_backup_directory_gets_a_verified_file_for_each_share_and_passphrase() {
     until_true("the directory is missed", DEADLINE, || warnings(node).contains("has disappeared"));
     fs::rename(&away, &dir).unwrap();
     node.call("walletpassphrase", json!(["two", 3600]));
-    await_healthy(node, 3);
+    await_healthy(node, 2);
 
     fs::write(&newest, "damaged").unwrap();
     let node = &mut quorum.members[1];
     node.restart();
     node.call("walletpassphrase", json!(["two", 3600]));
-    await_healthy(node, 4);
+    await_healthy(node, 3);
     assert_eq!(node.call("verifysharebackup", json!([newest, "two"]))["valid"], true);
 }
 

@@ -76,6 +76,10 @@ fn a_proof_of_funds_is_worth_its_unspent_coins() {
     assert_eq!((&verdict["result"], &verdict["format"]), (&json!("valid"), &json!("pof")), "{verdict}");
     assert_eq!([sat(&proof["amount"]), sat(&verdict["amount"])], [20_000_000_000; 2]);
 
+    let psbt: Psbt = proof["signature"].as_str().unwrap().strip_prefix("pof").unwrap().parse().unwrap();
+    let parents = psbt.inputs[1..].iter().filter(|input| input.non_witness_utxo.is_some());
+    assert_eq!(parents.count(), 1, "only the legacy coin needs its parent transaction");
+
     let edited = |edit: &dyn Fn(&mut Psbt)| {
         let mut psbt: Psbt = proof["signature"].as_str().unwrap().strip_prefix("pof").unwrap().parse().unwrap();
         edit(&mut psbt);
@@ -155,4 +159,37 @@ fn a_node_without_wallets_applies_the_required_and_the_upgradeable_rules() {
     }
     node.fail("verifymessageproof", json!(["nowhere", "smpAA==", TEXT])).assert_is(-5, "Invalid address");
     node.fail("keyless_checkproof", json!([])).assert_is(-32601, "Method not found");
+}
+
+#[test]
+fn a_proof_of_funds_counts_a_coin_only_once_its_lock_has_passed() {
+    let node = Daemon::start_new(Options::keyless().arg("-disablewallet"));
+    let open = ScriptBuf::from_bytes(vec![OP_PUSHNUM_1.to_u8()]);
+    let address = json!(Address::p2wsh(&open, Network::Regtest).to_string());
+    node.mine(1, address.clone());
+    let coinbase = &node.call("getblock", json!([node.best(), 1]))["tx"][0];
+    let coin = bitcoin::OutPoint::new(coinbase.as_str().unwrap().parse().unwrap(), 0);
+    let amounts = |lock_time: u32, sequence: u32| {
+        let mut tx = to_sign(&to_spend(&open.to_p2wsh(), TEXT), &[coin]);
+        tx.version = Version::TWO;
+        tx.lock_time = LockTime::from_consensus(lock_time);
+        tx.input[1].sequence = Sequence(sequence);
+        let mut psbt = Psbt::from_unsigned_tx(tx).unwrap();
+        psbt.inputs[1].witness_utxo =
+            Some(bitcoin::TxOut { value: Amount::from_int_btc(50), script_pubkey: open.to_p2wsh() });
+        for input in &mut psbt.inputs {
+            input.final_script_witness = Some(Witness::from_slice(&[open.as_bytes()]));
+        }
+        let verdict = verify(&node.rpc(), &address, &json!(format!("pof{psbt}")));
+        assert_eq!(verdict["coins"][0]["sequence"].as_u64().unwrap_or(0), u64::from(sequence), "{verdict}");
+        assert_eq!(verdict["coins"][0]["locked"] == true, verdict.get("locked_amount").is_some(), "{verdict}");
+        [sat(&verdict["amount"]), verdict.get("locked_amount").map_or(0, sat)]
+    };
+    let free = [5_000_000_000, 0];
+    let locked = [0, 5_000_000_000];
+    node.mine(8, ELSEWHERE);
+    // The coin has 9 confirmations, and the next block is number 10.
+    assert_eq!([amounts(0, 9), amounts(0, 10), amounts(9, 0), amounts(10, 0)], [free, locked, free, locked]);
+    node.mine(1, ELSEWHERE);
+    assert_eq!([amounts(0, 10), amounts(10, 0)], [free, free]);
 }

@@ -20,20 +20,28 @@ const CONDITIONS: [&str; 4] = [
     "  after(N): once that block or time has passed, repeat the command with locktime=N after sendall.",
 ];
 
-pub fn after_export(epoch: &Epoch, keys: &Keys, scan: &Scan, file: &Path) -> String {
-    let (file, extra) = (file.display().to_string(), descriptors::extra_addresses(epoch, scan));
+/// The wallets in one file are imported into one wallet of Bitcoin Core.
+pub fn after_export(wallets: &[(Epoch, Keys)], scan: &Scan, file: &Path) -> String {
+    let Some((first, _)) = wallets.first() else { return String::new() };
+    let file = file.display().to_string();
+    let extra = wallets.iter().map(|(epoch, _)| descriptors::extra_addresses(epoch, scan)).max().unwrap_or_default();
     let quoted = file.replace('\'', "'\\''");
-    let cli = format!("bitcoin-cli -chain={}", epoch.network.to_core_arg());
+    let cli = format!("bitcoin-cli -chain={}", first.network.to_core_arg());
     let wallet = format!("{cli} -rpcwallet=recovered");
-    let mut lines = vec![
-        report::title(epoch),
+    let mut lines = Vec::from_iter(wallets.iter().map(|(epoch, _)| report::title(epoch)));
+    lines.extend([
         format!("Wrote the private keys to {file}. Anyone who reads that file can spend every coin."),
         String::new(),
         format!("Start bitcoind with -keypool={extra}, which is its gap limit, and import the keys:"),
         format!("  {cli} -named createwallet wallet_name=recovered blank=true"),
         format!("  tr -d '\\n' < '{quoted}' | {wallet} -rpcclienttimeout=0 -stdin importdescriptors"),
         format!("  {wallet} getbalances"),
-        report::balance(epoch),
+    ]);
+    lines.extend(wallets.iter().map(|(epoch, _)| match epoch.name.as_ref().filter(|_| wallets.len() > 1) {
+        Some(name) => format!("Wallet \"{name}\": {}", report::balance(epoch)),
+        None => report::balance(epoch),
+    }));
+    lines.extend([
         format!("Each descriptor covers {extra} addresses beyond the last lease that the inputs know."),
         "If coins are missing, export again with more --extra-addresses, or with --timestamp 0.".to_owned(),
         String::new(),
@@ -45,7 +53,14 @@ pub fn after_export(epoch: &Epoch, keys: &Keys, scan: &Scan, file: &Path) -> Str
         ),
         "If bitcoind has no fee estimate, add after sendall: fee_rate=<sat/vB>".to_owned(),
         "Destroy the file only when getbalances shows nothing left and the transactions are confirmed.".to_owned(),
-    ];
+    ]);
+    lines.extend(wallets.iter().flat_map(|(epoch, keys)| special_cases(epoch, keys, extra)));
+    report::join(&lines)
+}
+
+/// The coins of one wallet that the commands may not find or move.
+fn special_cases(epoch: &Epoch, keys: &Keys, extra: u32) -> Vec<String> {
+    let mut lines = Vec::new();
     let mut scripts = imported::public_descriptors(epoch).unwrap_or_default();
     // Only a descriptor of one key has no list of arguments.
     scripts.retain(|import| import.descriptor.contains(','));
@@ -66,7 +81,7 @@ pub fn after_export(epoch: &Epoch, keys: &Keys, scan: &Scan, file: &Path) -> Str
         let note = report::imported_note(epoch);
         lines.extend(note.map(|note| format!("Warning: the file lacks the imported keys. {note}")));
     }
-    report::join(&lines)
+    lines
 }
 
 fn listed(heading: &str, imports: &[Import]) -> Vec<String> {

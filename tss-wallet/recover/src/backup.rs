@@ -121,6 +121,12 @@ struct Lease {
     used_end: u32,
 }
 
+/// A member's active share, as an encrypted backup carries it.
+pub struct Unsealed {
+    pub member: Id,
+    pub plaintext: zeroize::Zeroizing<Vec<u8>>,
+}
+
 /// One stored epoch, with its share still sealed.
 pub struct Slot<'a> {
     pub epoch: Epoch,
@@ -303,6 +309,13 @@ impl<'a> Part<'a> {
         let others = self.unfinished().filter_map(|slot| slot.open(&key, source).ok());
         Ok([active.open(&key, source)?].into_iter().chain(others).collect())
     }
+
+    /// Like [`Self::open`] for the active share alone, whose plaintext is known.
+    pub fn open_unsealed(&self, source: &str, unsealed: &Unsealed) -> Result<Vec<(Epoch, Share)>, BackupError> {
+        let active = self.active()?;
+        let position = active.public.members.iter().position(|member| *member == unsealed.member);
+        Ok(vec![active.check(position.ok_or(BackupError::Mismatch)?, &unsealed.plaintext, true, source)?])
+    }
 }
 
 impl Slot<'_> {
@@ -315,10 +328,20 @@ impl Slot<'_> {
 
     fn open(self, key: &Key, source: &str) -> Result<(Epoch, Share), BackupError> {
         let (position, plaintext) = self.unseal(key).ok_or(BackupError::Unreadable("sealed share"))?;
-        let kind =
-            ShareKind::Backup { member: self.public.members[position], is_encrypted: self.sealed.needs_passphrase() };
+        let is_encrypted = self.sealed.needs_passphrase();
+        self.check(position, &plaintext, is_encrypted, source)
+    }
+
+    fn check(
+        self,
+        position: usize,
+        plaintext: &[u8],
+        is_encrypted: bool,
+        source: &str,
+    ) -> Result<(Epoch, Share), BackupError> {
+        let kind = ShareKind::Backup { member: self.public.members[position], is_encrypted };
         let end = plaintext.len().checked_sub(32 * self.epoch.imported_count);
-        let share = read_share(&plaintext, end, &self.epoch, position, source, kind);
+        let share = read_share(plaintext, end, &self.epoch, position, source, kind);
         if share.is_whole() { Ok((self.epoch, share)) } else { Err(BackupError::Mismatch) }
     }
 }

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use keyless_text::escape_controls;
 use zeroize::Zeroizing;
 
-use crate::backup::{self, BackupError, salvage};
+use crate::backup::{self, BackupError, Unsealed, salvage};
 use crate::epoch::{Epoch, Evidence, Share};
 use crate::group::{self, Group};
 use crate::options::Options;
@@ -20,24 +20,32 @@ use crate::{transcript, typing};
 
 /// Anything larger is no text that a person has typed.
 pub const MAX_TEXT_BYTES: usize = 100_000;
-const DIRECTORY: &str = "it cannot be read: it is a directory. Name the backup files in it. To get a backup from a \
+const DIRECTORY: &str = "it cannot be read: it is a directory without encrypted backups. Name the backup files in it. To get a backup from a \
     member's wallet directory, start keylessd with that -walletdir, and run loadwallet and backupwallet";
 const PIPED: &str = "typed papers";
 
 type Bytes = Zeroizing<Vec<u8>>;
 
+/// The contents of a backup that was encrypted to a recovery key.
+pub struct Decrypted {
+    pub source: String,
+    pub bytes: Bytes,
+    pub share: Option<Unsealed>,
+}
+
 /// The inputs by kind, each with its name.
 #[derive(Default)]
 struct Files {
-    backups: Vec<(String, Bytes)>,
+    backups: Vec<(String, Bytes, Option<Unsealed>)>,
     sheets: Vec<(String, Sheet)>,
     papers: Vec<(String, Words)>,
     problems: Vec<Failure>,
 }
 
 impl Files {
-    fn read(paths: &[PathBuf]) -> Result<Self, Failure> {
-        let mut files = Self::default();
+    fn read(paths: &[PathBuf], decrypted: Vec<Decrypted>) -> Result<Self, Failure> {
+        let backups = decrypted.into_iter().map(|Decrypted { source, bytes, share }| (source, bytes, share)).collect();
+        let mut files = Self { backups, ..Self::default() };
         for path in paths {
             let (source, mut bytes) = (path.display().to_string(), Bytes::default());
             if path.is_dir() {
@@ -65,7 +73,7 @@ impl Files {
             self.problems
                 .push(Failure::new(source, "it is a wallet of Bitcoin Core, which opens it without this program"));
         } else if bytes.starts_with(backup::MAGIC) || salvage::has_rows(&bytes) {
-            self.backups.push((source, bytes));
+            self.backups.push((source, bytes, None));
         } else if bytes.len() > MAX_TEXT_BYTES || bytes.iter().all(|byte| *byte == 0) {
             self.problems.push(Failure::new(source, "it is no Keyless backup, public sheet or paper share"));
         } else {
@@ -96,8 +104,9 @@ pub fn warn(problems: &[Failure]) {
 }
 
 impl Inputs {
-    pub fn read(options: &Options) -> Result<Self, Failure> {
-        let (passphrases, mut files) = (Passphrases::new(&options.passphrase_files)?, Files::read(&options.files)?);
+    pub fn read(options: &Options, paths: &[PathBuf], decrypted: Vec<Decrypted>) -> Result<Self, Failure> {
+        let passphrases = Passphrases::new(&options.passphrase_files)?;
+        let mut files = Files::read(paths, decrypted)?;
         let is_piped = options.typed_papers > 0 && !io::stdin().is_terminal();
         if is_piped {
             let mut bytes = Bytes::default();
@@ -129,8 +138,8 @@ impl Inputs {
     /// Without passphrases, only the public data is read.
     fn of(Files { backups, sheets, papers, problems }: Files, passphrases: Option<&Passphrases>) -> Self {
         let (mut inputs, mut members, mut damaged) = (Self { groups: Vec::new(), problems }, Vec::new(), Vec::new());
-        for (source, bytes) in &backups {
-            match inputs.open_backup(source, bytes, passphrases) {
+        for (source, bytes, share) in &backups {
+            match inputs.open_backup(source, bytes, share.as_ref(), passphrases) {
                 Ok(opened) => members.extend(opened),
                 Err(error) if error.is_damage() => {
                     inputs.note(source, error);
@@ -167,11 +176,14 @@ impl Inputs {
         &mut self,
         source: &str,
         bytes: &[u8],
+        share: Option<&Unsealed>,
         passphrases: Option<&Passphrases>,
     ) -> Result<Vec<Vec<(Epoch, Share)>>, BackupError> {
         let parts = backup::parts(bytes)?;
-        let opened = passphrases
-            .map(|passphrases| parts.iter().map(|part| part.open(source, passphrases)).collect::<Result<Vec<_>, _>>());
+        let opened = passphrases.map(|passphrases| match (parts.as_slice(), share) {
+            ([part], Some(share)) => Ok(vec![part.open_unsealed(source, share)?]),
+            _ => parts.iter().map(|part| part.open(source, passphrases)).collect::<Result<Vec<_>, _>>(),
+        });
         if !matches!(opened, Some(Ok(_))) {
             self.group_of(&parts[0].active()?.epoch, source);
         }
@@ -269,8 +281,8 @@ fn typed_name(number: usize) -> String {
 }
 
 /// The public data of backups or sheets of one epoch. Unseals nothing.
-pub fn public_data(paths: &[PathBuf]) -> Result<Epoch, Failure> {
-    let files = Files::read(paths)?;
+pub fn public_data(paths: &[PathBuf], decrypted: Vec<Decrypted>) -> Result<Epoch, Failure> {
+    let files = Files::read(paths, decrypted)?;
     if let ([], [], [(source, _), ..]) = (files.backups.as_slice(), files.sheets.as_slice(), files.papers.as_slice()) {
         return Err(Failure::new(source, "words do not hold the descriptors. Give the public sheet"));
     }

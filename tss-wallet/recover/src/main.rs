@@ -5,6 +5,7 @@
 mod advice;
 mod backup;
 mod descriptors;
+mod encrypted;
 mod epoch;
 mod group;
 mod imported;
@@ -15,6 +16,7 @@ mod options;
 mod output;
 mod passphrase;
 mod reconstruct;
+mod recovery_key;
 mod report;
 mod seal;
 mod sheet;
@@ -23,15 +25,17 @@ mod typing;
 mod words;
 
 use std::alloc::System;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use keyless_text::escape_controls;
 use rlimit::Resource;
+use serde_json::Value;
 use zeroizing_alloc::ZeroAlloc;
 
+use crate::encrypted::Sources;
 use crate::epoch::Evidence;
-use crate::inputs::Inputs;
+use crate::inputs::{Decrypted, Inputs};
 use crate::options::{Action, Options};
 use crate::output::Failure;
 
@@ -63,25 +67,78 @@ fn run(options: &Options) -> Result<(), Failure> {
     match &options.action {
         Action::Help => output::print(options::HELP),
         Action::Version => output::print(&format!("keyless-recover {}\n", env!("CARGO_PKG_VERSION"))),
-        Action::Descriptors => {
-            let epoch = inputs::public_data(&options.files)?;
-            output::print(&format!("{:#}\n", descriptors::public_requests(&epoch, &options.scan)?))
-        }
-        Action::Verify => {
-            let inputs = Inputs::read(options)?;
-            output::print(&report::describe(&inputs, &options.scan)?)?;
-            group::single(&inputs.groups)?;
-            let cause = "it has the faults above. Replace what is damaged; --export-keys needs only enough good shares";
-            if inputs.are_faultless() { Ok(()) } else { Err(Failure::new("the input", cause)) }
-        }
+        Action::NewKey => recovery_key::make(options.words_files.first().map(PathBuf::as_path)),
+        Action::PublicKey => recovery_key::show_public(options.words_files.first().map(PathBuf::as_path)),
+        Action::Descriptors => print_descriptors(options),
+        Action::Verify => verify(options),
         Action::Paper(sheet) => make_paper(options, sheet),
+        Action::Decrypt(file) => decrypt(options, file),
         Action::ExportKeys(file) => export_keys(options, file),
     }
 }
 
+/// The inputs, with at least one wallet. Only encrypted backups say which wallet they are of, so other files allow only one.
+fn read_sources(options: &Options, allows_several: bool) -> Result<Sources, Failure> {
+    let mut sources = Sources::read(options)?;
+    inputs::warn(&sources.problems);
+    let allows_several = allows_several && sources.others.is_empty() && options.typed_papers == 0;
+    if sources.wallets.len() > 1 && !allows_several {
+        let names = Vec::from_iter(sources.wallets.iter().map(|(name, _)| name));
+        return Err(Failure::new("the input", format!("it has the wallets {names:?}. Choose one with --wallet")));
+    }
+    if sources.wallets.is_empty() {
+        sources.wallets.push(Default::default());
+    }
+    Ok(sources)
+}
+
+/// The other files, and the decrypted backups.
+fn read_one_wallet(options: &Options) -> Result<(Vec<PathBuf>, Vec<Decrypted>), Failure> {
+    let Sources { others, wallets, .. } = read_sources(options, false)?;
+    Ok((others, wallets.into_iter().flat_map(|(_, decrypted)| decrypted).collect()))
+}
+
+/// One request of `importdescriptors` for several wallets.
+fn joined(requests: &[Value]) -> String {
+    format!("{:#}\n", Value::from_iter(requests.iter().filter_map(Value::as_array).flatten().cloned()))
+}
+
+fn print_descriptors(options: &Options) -> Result<(), Failure> {
+    let Sources { others, wallets, .. } = read_sources(options, true)?;
+    let requests =
+        |(_, decrypted)| descriptors::public_requests(&inputs::public_data(&others, decrypted)?, &options.scan);
+    output::print(&joined(&wallets.into_iter().map(requests).collect::<Result<Vec<_>, _>>()?))
+}
+
+fn verify(options: &Options) -> Result<(), Failure> {
+    let Sources { others, wallets, problems } = read_sources(options, true)?;
+    let mut verdicts = Vec::new();
+    let mut is_faultless = problems.is_empty();
+    for (_, decrypted) in wallets {
+        let inputs = Inputs::read(options, &others, decrypted)?;
+        output::print(&report::describe(&inputs, &options.scan)?)?;
+        verdicts.push(group::single(&inputs.groups).map(drop));
+        is_faultless &= inputs.are_faultless();
+    }
+    verdicts.into_iter().collect::<Result<(), _>>()?;
+    let cause = "it has the faults above. Replace what is damaged; --export-keys needs only enough good shares";
+    if is_faultless { Ok(()) } else { Err(Failure::new("the input", cause)) }
+}
+
+fn decrypt(options: &Options, file: &Path) -> Result<(), Failure> {
+    output::ensure_absent(file)?;
+    let (others, decrypted) = read_one_wallet(options)?;
+    let ([], [backup]) = (others.as_slice(), decrypted.as_slice()) else {
+        return Err(Failure::new("--decrypt", "give one intact encrypted backup, or the folder of one member"));
+    };
+    output::write_new(file, &backup.bytes)?;
+    output::print(&report::join(&[format!("Decrypted {} to {}. Delete it after use.", backup.source, file.display())]))
+}
+
 fn make_paper(options: &Options, file: &Path) -> Result<(), Failure> {
     output::ensure_absent(file)?;
-    let inputs = Inputs::read(options)?;
+    let (others, decrypted) = read_one_wallet(options)?;
+    let inputs = Inputs::read(options, &others, decrypted)?;
     let group = group::single(&inputs.groups)?;
     let [share] = group.shares.as_slice() else {
         return Err(Failure::new("--paper", "a paper holds one share. Give the backup of one networked member"));
@@ -100,19 +157,41 @@ fn make_paper(options: &Options, file: &Path) -> Result<(), Failure> {
             "its registered descriptors are too long for a sheet. Keep backup files",
         ));
     }
-    output::write_new(file, &sheet)?;
+    output::write_new(file, sheet.as_bytes())?;
     eprintln!("{}", report::paper_advice(&group.epoch, file));
     output::print(&words::print(&group.epoch, &statement, share.index, &[ecdsa, schnorr]))
 }
 
+/// A wallet with too few shares does not hold up the others.
 fn export_keys(options: &Options, file: &Path) -> Result<(), Failure> {
     output::ensure_absent(file)?;
-    let inputs = Inputs::read(options)?;
-    let (group, left_out) = group::best(&inputs.groups)?;
-    inputs::warn(&left_out);
-    let keys = reconstruct::reconstruct_keys(&group.epoch, &group.shares)
-        .map_err(|error| Failure::new(group.sources(), error))?;
-    let requests = descriptors::private_requests(&group.epoch, &keys, &options.scan)?;
-    output::write_new(file, &format!("{requests:#}\n"))?;
-    output::print(&advice::after_export(&group.epoch, &keys, &options.scan, file))
+    let Sources { others, wallets, .. } = read_sources(options, true)?;
+    let reconstruct = |decrypted| {
+        let inputs = Inputs::read(options, &others, decrypted)?;
+        let (group, left_out) = group::best(&inputs.groups)?;
+        inputs::warn(&left_out);
+        let keys = reconstruct::reconstruct_keys(&group.epoch, &group.shares)
+            .map_err(|error| Failure::new(group.sources(), error))?;
+        Ok((group.epoch, keys))
+    };
+    let count = wallets.len();
+    let mut recovered = Vec::new();
+    let mut missing = Vec::new();
+    for (name, decrypted) in wallets {
+        match reconstruct(decrypted) {
+            Ok(wallet) => recovered.push(wallet),
+            Err(failure) if count == 1 => return Err(failure),
+            Err(failure) => {
+                inputs::warn(&[failure]);
+                missing.push(name);
+            }
+        }
+    }
+    if !recovered.is_empty() {
+        let requests = recovered.iter().map(|(epoch, keys)| descriptors::private_requests(epoch, keys, &options.scan));
+        output::write_new(file, joined(&requests.collect::<Result<Vec<_>, _>>()?).as_bytes())?;
+        output::print(&advice::after_export(&recovered, &options.scan, file))?;
+    }
+    let cause = format!("it lacks the wallets {missing:?}, for the reasons above. Add another operator's folder");
+    if missing.is_empty() { Ok(()) } else { Err(Failure::new("the export", cause)) }
 }

@@ -6,12 +6,19 @@ use std::str::FromStr;
 
 pub const HELP: &str = "\
 Usage: keyless-recover [OPTION]... FILE...
+  or:  keyless-recover --new-key
 
-Verifies backups and paper shares of a Keyless wallet, without a node or a network. Each FILE is a backup, a public sheet, or a
-text file with the words of one paper share. Without an option, nothing is written and no key is reconstructed.
+Verifies backups and paper shares of a Keyless wallet, without a node or a network. Each FILE is a backup, a folder of backups
+that are encrypted to a recovery key, a public sheet, or a text file with the words of one paper share. Without an option,
+nothing is written and no wallet's key is reconstructed.
 Damage is reported, and repaired where possible. Type ? for a word or character that you cannot read.
 
 Options:
+  --new-key               make a recovery key of 24 words, and print its public key for -backupkey
+  --public-key            print that public key again, from the words
+  --words-file FILE       read a recovery key's words from FILE instead of asking; may be repeated. With --new-key, write them there
+  --wallet NAME           take only this wallet's encrypted backups
+  --decrypt OUT           write one member's newest encrypted backup to the new file OUT, for restorewallet
   --export-keys OUT       reconstruct the keys from t shares, and write them to the new file OUT for bitcoind's importdescriptors
   --paper SHEET           print the words of one backup's share, and write its public sheet to the new file SHEET
   --descriptors           print only the public descriptors, for importdescriptors; needs no passphrase
@@ -32,10 +39,12 @@ pub enum UsageError {
     NoValue(String),
     #[error("{0} needs a whole number, without separators")]
     NotANumber(String),
-    #[error("give only one of --export-keys, --paper and --descriptors")]
+    #[error("give only one of --export-keys, --paper, --descriptors, --decrypt, --new-key and --public-key")]
     TwoActions,
     #[error("give at least one backup or public sheet")]
     NoFile,
+    #[error("--new-key and --public-key take no backup, and at most one --words-file")]
+    OneKey,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -44,6 +53,9 @@ pub enum Action {
     ExportKeys(PathBuf),
     Paper(PathBuf),
     Descriptors,
+    Decrypt(PathBuf),
+    NewKey,
+    PublicKey,
     Help,
     Version,
 }
@@ -61,6 +73,8 @@ pub struct Options {
     pub files: Vec<PathBuf>,
     pub typed_papers: usize,
     pub passphrase_files: Vec<PathBuf>,
+    pub words_files: Vec<PathBuf>,
+    pub wallet: Option<String>,
     pub scan: Scan,
 }
 
@@ -72,8 +86,15 @@ impl Options {
     /// Takes `--name value`, `--name=value`, and both with one dash, as Bitcoin Core's programs do.
     pub fn parse(mut args: impl Iterator<Item = OsString>) -> Result<Self, UsageError> {
         let scan = Scan { extra_addresses: None, timestamp: None };
-        let mut options =
-            Self { action: Action::Verify, files: Vec::new(), typed_papers: 0, passphrase_files: Vec::new(), scan };
+        let mut options = Self {
+            action: Action::Verify,
+            files: Vec::new(),
+            typed_papers: 0,
+            passphrase_files: Vec::new(),
+            words_files: Vec::new(),
+            wallet: None,
+            scan,
+        };
         while let Some(arg) = args.next() {
             let Some(text) = arg.to_str().filter(|text| text.starts_with('-')) else {
                 options.files.push(arg.into());
@@ -89,6 +110,11 @@ impl Options {
                 "export-keys" => options.choose(Action::ExportKeys(value()?.into()))?,
                 "paper" => options.choose(Action::Paper(value()?.into()))?,
                 "descriptors" => options.choose(Action::Descriptors)?,
+                "decrypt" => options.choose(Action::Decrypt(value()?.into()))?,
+                "new-key" => options.choose(Action::NewKey)?,
+                "public-key" => options.choose(Action::PublicKey)?,
+                "words-file" => options.words_files.push(value()?.into()),
+                "wallet" => options.wallet = Some(value()?.to_string_lossy().into_owned()),
                 "type-words" => options.typed_papers += 1,
                 "passphrase-file" => options.passphrase_files.push(value()?.into()),
                 "extra-addresses" => options.scan.extra_addresses = Some(number(name, value()?)?),
@@ -98,7 +124,14 @@ impl Options {
                 _ => return Err(UsageError::Unknown(name.to_owned())),
             }
         }
-        if options.files.is_empty() { Err(UsageError::NoFile) } else { Ok(options) }
+        match options.action {
+            Action::NewKey | Action::PublicKey if options.files.is_empty() && options.words_files.len() < 2 => {
+                Ok(options)
+            }
+            Action::NewKey | Action::PublicKey => Err(UsageError::OneKey),
+            _ if options.files.is_empty() => Err(UsageError::NoFile),
+            _ => Ok(options),
+        }
     }
 
     fn choose(&mut self, action: Action) -> Result<(), UsageError> {
@@ -130,6 +163,7 @@ mod tests {
             ("--extra-addresses 1,000 a", UsageError::NotANumber("--extra-addresses".into())),
             ("--descriptors --paper sheet a", UsageError::TwoActions),
             ("--export-keys a", UsageError::NoFile),
+            ("--new-key words.txt", UsageError::OneKey),
         ] {
             assert_eq!(parse(line).unwrap_err(), error);
         }

@@ -39,10 +39,10 @@ pub fn ensure_absent(path: &Path) -> Result<(), Failure> {
 }
 
 /// Writes a new file that only its owner can read. Leaves no part of it behind after an error.
-pub fn write_new(path: &Path, text: &str) -> Result<(), Failure> {
+pub fn write_new(path: &Path, bytes: &[u8]) -> Result<(), Failure> {
     let failed = |error| Failure::new(path.display(), format!("it cannot be written: {error}"));
     let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path).map_err(failed)?;
-    file.write_all(text.as_bytes()).and_then(|()| file.sync_all()).map_err(|error| {
+    file.write_all(bytes).and_then(|()| file.sync_all()).map_err(|error| {
         let _ = fs::remove_file(path);
         failed(error)
     })

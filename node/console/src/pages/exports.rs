@@ -2,11 +2,12 @@
 
 use axum::response::Response;
 use keyless_api::books::{ImportedLabels, Statement};
+use keyless_api::quorum::Relation;
 use maud::{Markup, html};
 use serde_json::{Value, json};
 
 use crate::markup::format::count;
-use crate::markup::{Tone, card, copyable, file_into};
+use crate::markup::{Tone, banner, card, copyable, file_into};
 use crate::node::CallResult;
 use crate::outcome::Outcome;
 use crate::page::{Page, download};
@@ -23,15 +24,25 @@ pub async fn show(page: Page) -> Response {
 }
 
 async fn content(page: &Page) -> CallResult<Markup> {
-    page.require_wallet().await?;
+    let wallet = page.require_wallet().await?;
+    let mut predecessors = page.rpc.quorum_of(wallet).await.unwrap_or_default().relatives;
+    predecessors.retain(|other| other.relation == Relation::Predecessor);
     let descriptors = page.rpc.get::<Descriptors<Descriptor>>("listdescriptors").await;
     let is_receiving = |row: &&Descriptor| row.active && !row.internal;
     Ok(html! {
         div.columns {
             (card("Statement", page.post("/export/history", "stack", html! {
                 p.muted {
-                    "A CSV file with a row for every confirmed payment, receipt and fee, and the balance after it. \
+                    "A CSV file with the opening and closing balances, and a row for every confirmed payment, receipt and fee. \
                      Days are in UTC. Leave a date empty for no limit."
+                }
+                @for other in &predecessors {
+                    @if other.loaded { p { "It includes the predecessor " strong { bdi { (other.wallet) } } "." } } @else {
+                        (banner(Tone::Warn, html! {
+                            "It leaves out the predecessor " bdi { (other.wallet) } ", which is not loaded. Run "
+                            code { "keyless-cli loadwallet" } "."
+                        }))
+                    }
                 }
                 div.pair {
                     label { "First day" input type="date" name="from" value=(page.typed("from")); }
@@ -86,7 +97,8 @@ fn file(page: &Page, name: &str, text: CallResult<String>) -> Response {
 
 pub async fn history(page: Page) -> Response {
     let (from, to) = (page.form.get("from"), page.form.get("to"));
-    let statement = page.rpc.call::<Statement>("exporthistory", json!([from, to])).await;
+    let statement =
+        page.rpc.call::<Statement>("exporthistory", json!([from, to, {"predecessors": true, "balances": true}])).await;
     // The file is passed on without the console's warning.
     let is_uncertain = statement.as_ref().is_ok_and(|statement| !statement.warnings.is_empty());
     let name = if is_uncertain { "statement-may-be-incomplete" } else { "statement" };

@@ -1,41 +1,64 @@
-//! The emergency stop. It also stops the wallet's predecessors and successors, because any of them may hold the money.
+//! The emergency stop. It covers all of the node's wallets, because a thief can use any of them.
 
 use axum::response::Response;
+use keyless_api::all_wallets::Action;
 use keyless_api::quorum::QuorumInfo;
 use maud::{Markup, html};
 use serde_json::json;
 
-use crate::lineage;
-use crate::markup::{Tone, card};
-use crate::node::CallResult;
-use crate::outcome::Outcome;
+use super::all_wallets::{self, Methods, names, only_button, remaining};
+use crate::markup::card;
 use crate::page::Page;
-use crate::quorum::{Quorum, is_frozen};
+use crate::quorum::is_frozen;
 
 const DEFAULT_REASON: &str = "emergency stop in the console";
+const FREEZE: Methods = Methods { all: "freezeallwallets", one: "freezewallet" };
+const UNFREEZE: Methods = Methods { all: "unfreezeallwallets", one: "unfreezewallet" };
 
-/// The button that freezes the wallet and its relatives, or the one that lifts the freeze.
-pub fn control(page: &Page, quorum: &Quorum, relatives: &[QuorumInfo]) -> Markup {
+/// The wallets that are not frozen on this node, and those that are. A whitelist may limit the user to the page's wallet.
+async fn open_and_frozen(page: &Page) -> (Vec<String>, Vec<String>) {
+    if page.rpc.may_call(FREEZE.all)
+        && let Some(open) = remaining(page, Action::Freeze, None).await
+    {
+        return (open, remaining(page, Action::Unfreeze, None).await.unwrap_or_default());
+    }
+    let Ok(info) = page.rpc.get::<QuorumInfo>("getquoruminfo").await else { return Default::default() };
+    page.rpc.wallet.iter().cloned().partition(|_| !is_frozen(&info))
+}
+
+/// A frozen member can freeze again those that have lifted the freeze.
+async fn others_are_ready(page: &Page) -> bool {
+    let info = page.rpc.get::<QuorumInfo>("getquoruminfo").await;
+    info.is_ok_and(|info| info.health.is_some_and(|health| health.ready > 0))
+}
+
+/// The button that freezes all wallets, and the one that lifts the freeze.
+pub async fn control(page: &Page) -> Markup {
+    let (open, frozen) = open_and_frozen(page).await;
+    let all = [open.as_slice(), frozen.as_slice()].concat();
     let freeze = html! {
         label { "Reason, shown to all members" input name="reason" maxlength="500" placeholder="Optional"; }
         button.danger data-confirm="Stop all signing? Each member's administrator must lift the freeze." {
-            @if relatives.is_empty() { "Freeze wallet" } @else { "Freeze " (relatives.len() + 1) " wallets" }
+            @if all.len() > 1 { "Freeze all " (all.len()) " wallets" } @else { "Freeze wallet" }
         }
+        (only_button(page, &all, "Stop signing in this wallet?"))
     };
     let unfreeze = html! {
         button data-confirm="Let this node sign again? Waiting payments will continue." { "Unfreeze this node" }
+        (only_button(page, &frozen, "Let this node sign again in this wallet?"))
         span.muted { "Each member's administrator lifts the freeze for that member." }
     };
-    // A frozen member can freeze again those that have lifted the freeze.
-    let can_freeze = !quorum.is_frozen() || quorum.health.ready > 0 || !relatives.iter().all(is_frozen);
-    let can_unfreeze = quorum.is_frozen() && page.rpc.is_offered_form("/unfreeze");
+    let can_freeze = page.rpc.is_offered_form("/freeze") && (!open.is_empty() || others_are_ready(page).await);
+    let can_unfreeze = page.rpc.is_offered_form("/unfreeze") && !frozen.is_empty();
     html! {
-        @if can_unfreeze || (can_freeze && page.rpc.is_offered_form("/freeze")) {
+        @if can_freeze || can_unfreeze {
             div #freeze { (card("Emergency stop", html! {
-                @for other in relatives {
+                @if all.len() > 1 || page.rpc.wallet.as_ref() != all.first() {
                     p.muted {
-                        "A move to a fresh key links this wallet with " bdi { (other.wallet) }
-                        @if is_frozen(other) { ", which is frozen." } @else { ", which is not frozen. The button stops both." }
+                        @if frozen.is_empty() { "The stop covers " (names(&open)) "." } @else {
+                            "This node is frozen in " (names(&frozen)) "."
+                            @if !open.is_empty() { " " strong { "It is not frozen in " (names(&open)) "." } }
+                        }
                     }
                 }
                 @if can_freeze { (page.post("/freeze", "filters", freeze)) }
@@ -47,48 +70,9 @@ pub fn control(page: &Page, quorum: &Quorum, relatives: &[QuorumInfo]) -> Markup
 
 pub async fn freeze(page: Page) -> Response {
     let reason = Some(page.form.get("reason")).filter(|reason| !reason.is_empty()).unwrap_or(DEFAULT_REASON);
-    let own = page.rpc.act("freezewallet", json!([reason])).await;
-    let mut results = vec![(page.rpc.wallet.clone().unwrap_or_default(), own)];
-    for QuorumInfo { wallet, .. } in lineage::relatives(&page.rpc, &page.wallets).await {
-        let result = page.rpc.for_wallet(Some(&wallet)).act("freezewallet", json!([reason])).await;
-        results.push((wallet, result));
-    }
-    let outcome = match results.as_slice() {
-        [(_, only)] => only.clone().map(|warnings| Outcome::done("The wallet is frozen.", &warnings)),
-        all => Ok(Outcome { notices: notices(all), ..Outcome::default() }),
-    };
-    page.finish("/", outcome)
+    page.finish("/", all_wallets::act(&page, &FREEZE, json!([reason]), "Signing is stopped").await)
 }
 
-/// What came of freezing each of several wallets.
-fn notices(results: &[(String, CallResult<Vec<String>>)]) -> Vec<(Tone, String)> {
-    // An earlier call warns of the wallets that the later calls have frozen.
-    let is_outdated =
-        |warning: &str| results.iter().any(|(name, result)| result.is_ok() && warning.contains(&format!("\"{name}\"")));
-    let mut notices = Vec::new();
-    for (name, result) in results {
-        match result {
-            Ok(warnings) => {
-                notices.push((Tone::Good, format!("The wallet {name} is frozen.")));
-                notices
-                    .extend(warnings.iter().filter(|text| !is_outdated(text)).map(|text| (Tone::Warn, text.clone())));
-            }
-            Err(error) => notices.push((Tone::Bad, format!("The wallet {name} is not frozen: {error}"))),
-        }
-    }
-    notices
-}
-
-/// A relative stays frozen: its key may be the one that has leaked.
 pub async fn unfreeze(page: Page) -> Response {
-    let result = page.rpc.act("unfreezewallet", json!([])).await;
-    let relatives = lineage::relatives(&page.rpc, &page.wallets).await;
-    let outcome = result.map(|mut warnings| {
-        let frozen = relatives.iter().filter(|other| is_frozen(other));
-        warnings.extend(
-            frozen.map(|other| format!("The wallet {} stays frozen. Lift that on its own overview.", other.wallet)),
-        );
-        Outcome::done("The freeze is lifted on this node.", &warnings)
-    });
-    page.finish("/", outcome)
+    page.finish("/", all_wallets::act(&page, &UNFREEZE, json!([]), "This node has lifted the freeze").await)
 }

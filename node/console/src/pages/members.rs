@@ -1,11 +1,13 @@
 //! The wallet's members: their state, suspension, and changes of shares.
 
 use axum::response::Response;
+use keyless_api::all_wallets::Action;
 use keyless_api::quorum::{Member, MemberState};
-use keyless_api::shares::{Refreshed, Repaired, Reshared};
+use keyless_api::shares::{Repaired, Reshared};
 use maud::{Markup, html};
 use serde_json::json;
 
+use super::all_wallets::{self, Methods, locked_for, names, only_button, passphrase_field, remaining};
 use super::fallback;
 use crate::markup::format::{count, grouped, relative_time};
 use crate::markup::{Tone, badge, banner, card, card_with, hidden, table};
@@ -16,6 +18,10 @@ use crate::quorum::Quorum;
 use crate::view::layout;
 use crate::view::member::{Name, chip, prose};
 use crate::view::{graph, health, quorum, sync};
+
+const SUSPEND: Methods = Methods { all: "suspendinallwallets", one: "suspendcosigner" };
+const RESUME: Methods = Methods { all: "resumeinallwallets", one: "resumecosigner" };
+const REFRESH: Methods = Methods { all: "refreshallwallets", one: "refreshshares" };
 
 pub async fn show(page: Page) -> Response {
     layout::page(&page, "Members", content(&page).await).await
@@ -33,7 +39,7 @@ async fn content(page: &Page) -> CallResult<Markup> {
         if away.is_empty() { away } else { format!(" A change now leaves {away} without a share, until a repair.") };
     let title = format!("{} of {} must sign", quorum.threshold(), quorum.members().len());
     let (backup_tone, backup) = quorum.backup_state();
-    let rows = html! { @for member in quorum.members() { (row(page, &quorum, member)) } };
+    let rows = html! { @for member in quorum.members() { (row(page, &quorum, member).await) } };
     Ok(html! {
         div #members { (card_with(&title, health::verdict(&quorum.health), html! {
             p {
@@ -62,28 +68,20 @@ async fn content(page: &Page) -> CallResult<Markup> {
         div #changes .columns {
             (card("Change the members", reshare_form(page, &quorum, &loss)))
             div.stack {
-                (card("Refresh the shares", page.post("/members/refresh", "stack", html! {
-                    p.muted {
-                        "The members get new shares of the same keys, which do not combine with the old ones. All backups \
-                         become outdated. A refresh does not lock out the thief of a member's disk: "
-                        a href=(page.url("/recovery/replace")) { "replace that member" }
-                        ". If enough shares to sign may have leaked, " a href=(page.url("/move")) { "move to a fresh key" } "."
-                    }
-                    button data-confirm={ "Refresh the shares? Every member will need a new backup." (loss) } { "Refresh shares" }
-                })))
+                (card("Refresh the shares", refresh_form(page, &loss).await))
                 (card("Repair this node's share", page.post("/members/repair", "stack", html! {
                     p.muted {
                         "Ask the others for a new share if this node missed a change of shares. All backups become \
                          outdated."
                     }
-                    button data-confirm={ "Repair the share? Every member will need a new backup." (loss) } { "Repair share" }
+                    button data-confirm={ "Repair the share? Members without automatic backups will need a new one." (loss) } { "Repair share" }
                 })))
             }
         }
     })
 }
 
-fn row(page: &Page, quorum: &Quorum, member: &Member) -> Markup {
+async fn row(page: &Page, quorum: &Quorum, member: &Member) -> Markup {
     let (id, state) = (&member.peerid, member.state.unwrap_or_default());
     let own = quorum.members().iter().find(|own| own.is_self && !member.is_self);
     let (tone, text) = health::member_state(state);
@@ -106,32 +104,76 @@ fn row(page: &Page, quorum: &Quorum, member: &Member) -> Markup {
             }
             td data-label="Block" { @if let Some(height) = member.blocks { (grouped(height)) } }
             td.muted data-label="Version" { @if let Some(peer) = quorum.cosigner(member) { (peer.software_version.as_deref().unwrap_or_default()) } }
-            td.right {
-                @if member.suspended {
-                    (page.post("/members/resume", "", html! {
-                        (hidden("peerid", id))
-                        button.small data-confirm="Work with this member again? Never do so if it may have been stolen." { "Resume" }
-                    }))
-                } @else {
-                    details.popover {
-                        summary.button.small { "Suspend…" }
-                        (page.post("/members/suspend", "stack", html! {
-                            (hidden("peerid", id))
-                            p.muted {
-                                @if member.is_self { "This node will sign nothing for this wallet. " } @else {
-                                    "In this wallet, this node will join no session that includes this member. Your \
-                                     approvals of its open requests become rejections. "
-                                }
-                                "The others decide for themselves."
-                            }
-                            label { "Reason" input name="reason" placeholder="Optional"; }
-                            button.danger { "Suspend" }
-                        }))
+            td.right { (suspension_forms(page, member).await) }
+        }
+    }
+}
+
+/// A member that is suspended in only some wallets gets both forms.
+async fn suspension_forms(page: &Page, member: &Member) -> Markup {
+    let id = member.peerid.as_str();
+    let this_wallet_if = |applies: bool| Vec::from_iter(page.rpc.wallet.clone().filter(|_| applies));
+    let open = remaining(page, Action::Suspend, Some(id)).await.unwrap_or_else(|| this_wallet_if(!member.suspended));
+    let suspended = remaining(page, Action::Resume, Some(id)).await.unwrap_or_else(|| this_wallet_if(member.suspended));
+    html! {
+        @if !open.is_empty() {
+            details.popover {
+                summary.button.small { "Suspend…" }
+                (page.post("/members/suspend", "stack", html! {
+                    (hidden("peerid", id))
+                    p.muted {
+                        "In " (names(&open)) ", "
+                        @if member.is_self { "this node will sign nothing. " } @else {
+                            "this node will join no session that includes this member. Your approvals of its open \
+                             requests become rejections. "
+                        }
+                        "The others decide for themselves."
                     }
-                }
+                    label { "Reason" input name="reason" placeholder="Optional"; }
+                    div.actions {
+                        button.danger { "Suspend" }
+                        (only_button(page, &open, "Suspend the member in this wallet?"))
+                    }
+                }))
+            }
+        }
+        @if !suspended.is_empty() {
+            details.popover {
+                summary.button.small { "Resume…" }
+                (page.post("/members/resume", "stack", html! {
+                    (hidden("peerid", id))
+                    p.muted {
+                        "In " (names(&suspended)) ", this node will work with this member again. Never do so if it may have \
+                         been stolen."
+                    }
+                    div.actions {
+                        button { "Resume" }
+                        (only_button(page, &suspended, "Resume the member in this wallet?"))
+                    }
+                }))
             }
         }
     }
+}
+
+async fn refresh_form(page: &Page, loss: &str) -> Markup {
+    let wallets = remaining(page, Action::Refresh, None).await.unwrap_or_default();
+    let locked = locked_for(page, Action::Refresh, None).await;
+    let question = format!("Refresh the shares? Members without automatic backups will need a new one.{loss}");
+    page.post("/members/refresh", "stack", html! {
+        p.muted {
+            "The members get new shares of the same keys, which do not combine with the old ones. All backups become \
+             outdated. A refresh does not lock out the thief of a member's disk: "
+            a href=(page.url("/recovery/replace")) { "replace that member" }
+            ". If enough shares to sign may have leaked, " a href=(page.url("/move")) { "move to a fresh key" } "."
+        }
+        @if !wallets.is_empty() && wallets != page.rpc.wallet.as_slice() { p { "This covers " (names(&wallets)) "." } }
+        (passphrase_field(&locked, "so that the refresh can run"))
+        div.actions {
+            button data-confirm=(question) { "Refresh shares" }
+            (only_button(page, &wallets, &question))
+        }
+    })
 }
 
 fn reshare_form(page: &Page, quorum: &Quorum, loss: &str) -> Markup {
@@ -170,24 +212,28 @@ fn reshare_form(page: &Page, quorum: &Quorum, loss: &str) -> Markup {
 }
 
 pub fn new_epoch(epoch: u64, warnings: &[String]) -> Outcome {
-    Outcome::done(format!("The shares of epoch {epoch} are in force. Make a new backup on every member."), warnings)
+    Outcome::done(format!("The shares of epoch {epoch} are in force. Make a new backup on every member without automatic backups."), warnings)
 }
 
 pub async fn suspend(page: Page) -> Response {
-    let result = page.rpc.act("suspendcosigner", json!([page.form.get("peerid"), page.form.get("reason")])).await;
-    page.finish("/members", result.map(|warnings| Outcome::done("The member is suspended on this node.", &warnings)))
+    let params = json!([page.form.get("peerid"), page.form.get("reason")]);
+    let outcome = all_wallets::act(&page, &SUSPEND, params, "This node has suspended the member").await;
+    page.finish(page.back(&["/members", "/recovery"]), outcome)
 }
 
 pub async fn resume(page: Page) -> Response {
-    let result = page.rpc.act("resumecosigner", json!([page.form.get("peerid")])).await;
-    page.finish("/members", result.map(|warnings| Outcome::done("The suspension has ended.", &warnings)))
+    let params = json!([page.form.get("peerid")]);
+    page.finish("/members", all_wallets::act(&page, &RESUME, params, "The suspension has ended").await)
 }
 
 pub async fn refresh(page: Page) -> Response {
-    page.finish(
-        "/members",
-        page.rpc.get::<Refreshed>("refreshshares").await.map(|new| new_epoch(new.epoch, &new.outcome.warnings)),
-    )
+    let refreshed = async {
+        let mut locked = locked_for(&page, Action::Refresh, None).await;
+        locked.retain(|wallet| !all_wallets::is_limited(&page) || page.rpc.wallet.as_ref() == Some(wallet));
+        all_wallets::unlock(&page, &locked).await?;
+        all_wallets::act(&page, &REFRESH, json!([]), all_wallets::NEW_SHARES).await
+    };
+    page.finish("/members", refreshed.await)
 }
 
 pub async fn reshare(page: Page) -> Response {

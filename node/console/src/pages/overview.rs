@@ -10,12 +10,11 @@ use serde_json::json;
 
 use super::recovery::steps;
 use super::{approvals, freeze, setup};
-use crate::lineage;
 use crate::markup::format::{btc, count, relative_time};
 use crate::markup::{Tone, badge, banner, card, card_with, progress};
 use crate::node::{CallError, CallResult};
 use crate::page::Page;
-use crate::quorum::Quorum;
+use crate::quorum::{Quorum, relatives};
 use crate::results::chain::ChainInfo;
 use crate::results::wallet::Scanning;
 use crate::view::balance::Funds;
@@ -50,6 +49,7 @@ async fn content(page: &Page) -> CallResult<Markup> {
             (banner(Tone::Warn, html! { p { "The balance may be out of date until the node has caught up." } (sync::state(page, &chain)) }))
         }
         (body)
+        (freeze::control(page).await)
     })
 }
 
@@ -57,7 +57,7 @@ async fn wallet(page: &Page, quorum: Option<&Quorum>, requests: Markup) -> CallR
     let funds = if page.rpc.may_call("getbalances") { Some(Funds::load(page).await?) } else { None };
     let recent: Option<History> =
         page.rpc.if_allowed("listhistory", json!([{"count": RECENT, "grouped": true}])).await?;
-    let relatives = lineage::relatives(&page.rpc, &page.wallets).await;
+    let relatives = relatives(page).await;
     Ok(html! {
         @if let Some(funds) = &funds { section #money .card { (funds.header(page, quorum)) } }
         (setup::last_step(page).await)
@@ -70,7 +70,7 @@ async fn wallet(page: &Page, quorum: Option<&Quorum>, requests: Markup) -> CallR
                 @else { (history::list(page, &recent.transactions)) }
             })) }
         }
-        @if let Some(quorum) = quorum { (quorum_card(page, quorum)) (freeze::control(page, quorum, &relatives)) }
+        @if let Some(quorum) = quorum { (quorum_card(page, quorum)) }
         @else { (layout::watch_only()) (sync::stats(page).await?) }
     })
 }
@@ -79,7 +79,7 @@ fn alerts(page: &Page, quorum: &Quorum, relatives: &[QuorumInfo]) -> Markup {
     html! {
         @if let Some(successor) = &quorum.info.successor { (quorum::retired_banner(successor)) }
         (quorum::warning_banners(page, quorum))
-        @for retired in relatives.iter().filter(|other| other.successor.is_some()) { (quorum::retired_warnings(page, retired)) }
+        @for retired in relatives.iter().filter(|other| other.superseded_by.is_some() || other.successor.is_some()) { (quorum::retired_warnings(page, retired)) }
         (steps::pointer(page, quorum))
         @if quorum.is_locked() { (quorum::locked_banner(page, &quorum.info.wallet)) }
         @else if !quorum.is_frozen() { (health::obstacle(page, &quorum.health)) }

@@ -68,7 +68,12 @@ async fn content(page: &Page) -> CallResult<Markup> {
                     label { "BTC per payment" input name="small" inputmode="decimal" value=(page.typed("small")); }
                     label { "BTC per day" input name="daily" inputmode="decimal" value=(page.typed("daily")); }
                 }
+                label { "Proofs and signed messages" select name="proofs" {
+                    option value="ask" { "Ask me" }
+                    option value="refuse" selected[page.typed_or("proofs", proofs_answer(policy)) == "refuse"] { "Refuse" }
+                } }
                 (upkeep::offer(&quorum.info))
+                @if policy.is_none() { (super::setup::fingerprint_check(page, &quorum.info)) }
                 button { "Replace the policy" }
             })))
             (card("Dry run", html! {
@@ -105,6 +110,11 @@ async fn content(page: &Page) -> CallResult<Markup> {
             }))
         }
     })
+}
+
+/// What the simple policy proposes for proofs. It does not lift a refusal unasked.
+fn proofs_answer(policy: Option<&Policy>) -> &'static str {
+    if policy.is_none_or(|policy| policy.messages) { "ask" } else { "refuse" }
 }
 
 fn may_change(page: &Page) -> bool {
@@ -279,6 +289,10 @@ pub async fn apply_template(page: Page) -> Response {
         };
         let mut current = Current::load(&page).await?;
         current.policy["rules"] = upkeep::before(&page.form, rules);
+        // A proof matches only the last of these rules, which asks.
+        if let Some(answer) = page.form.find("proofs") {
+            current.policy["messages"] = json!(answer == "ask");
+        }
         current.propose(&page).await
     };
     page.finish("/policy", applied.await)

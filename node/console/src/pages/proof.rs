@@ -128,6 +128,7 @@ fn verdict(Verified { check, has_crlf }: &Verified) -> Markup {
         @if let Some(amount) = check.amount.filter(|_| tone == Tone::Good) {
             @let missing = check.coins.iter().filter(|coin| !coin.unspent).count();
             p { "Of its coins, " strong { (btc(amount)) } " is unspent now." }
+            @if let Some(locked) = check.locked_amount { p { "Not counted: " (btc(locked)) " under a time lock that has not passed." } }
             @if missing > 0 { p { "Not counted: " (count(missing, "coin")) ", spent or not in this node's chain." } }
         }
         @if check.locktime.or(check.sequence).is_some() { p { "The proof has a lock time, before which its signer may be unable to spend." } }

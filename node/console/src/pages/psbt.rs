@@ -82,7 +82,11 @@ impl Signable for Checked {
 
     async fn sign(&self, rpc: &Client) -> CallResult<Processed> {
         let before = signatures(rpc, &self.psbt).await?;
-        let processed: Processed = rpc.call("walletprocesspsbt", json!([self.psbt])).await?;
+        let processed: Processed = match rpc.call("walletprocesspsbt", json!([self.psbt])).await {
+            // Some wallets state ALL for taproot inputs, which Core signs only if the call states it too.
+            Err(error) if error.code == UNDECODABLE => rpc.call("walletprocesspsbt", json!([self.psbt, true, "ALL"])).await,
+            result => result,
+        }?;
         // As in Bitcoin Core, the call succeeds when it finds nothing to sign.
         if !processed.complete && before.is_some() && before == signatures(rpc, &processed.psbt).await? {
             return Err(CallError::invalid(

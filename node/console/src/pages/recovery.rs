@@ -18,8 +18,6 @@ use crate::view::quorum;
 use crate::view::{health, layout};
 
 const PATH: &str = "/recovery";
-/// How long a recovery unlocks a share for, so that its ceremony can run.
-const UNLOCK_SECS: u32 = 3_600;
 
 pub async fn show(page: Page) -> Response {
     layout::page(&page, "Recovery", content(&page).await).await
@@ -35,12 +33,12 @@ async fn content(page: &Page) -> CallResult<Markup> {
         @if let Some(quorum) = &quorum {
             div #alerts .stack { (quorum::warnings_with_remedy(page, quorum, "/move")) (health::obstacle(page, &quorum.health)) }
         }
-        div #steps { (steps::card(page, quorum.as_ref()).await) }
+        div #steps { (steps::card(page, quorum.as_ref()).await?) }
         (quorum::sessions(page).await)
         div #choices .columns {
             (card("A machine is lost, and there is a backup", html! {
                 p.muted {
-                    "Restore the backup on a new machine. It needs the other members' setup codes. If someone else may \
+                    "Restore the backups of its wallets on a new machine. That needs the other members' setup codes. If someone else may \
                      have the old disk or the backup, replace the member instead."
                 }
                 @if quorum.is_some() {
@@ -51,7 +49,7 @@ async fn content(page: &Page) -> CallResult<Markup> {
             }))
             (card("A disk is dead or stolen, or a person leaves", html! {
                 p.muted {
-                    "A new machine takes the member's place, and the old share cannot sign with the new ones. This needs no backup. \
+                    "A new machine takes the member's place in all wallets, and the old share cannot sign with the new ones. This needs no backup. \
                      The new machine starts; then each member that stays lets it in."
                 }
                 div.actions {

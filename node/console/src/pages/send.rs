@@ -2,6 +2,7 @@
 
 mod by_address;
 pub mod draft;
+mod failure;
 pub mod form;
 pub mod review;
 mod subject;
@@ -23,7 +24,7 @@ use crate::node::{CallError, CallResult};
 use crate::outcome::Outcome;
 use crate::page::Page;
 use crate::results::wallet::CoreEntry;
-use crate::view::member::{chip, prose};
+use crate::view::member::chip;
 use crate::view::{history, layout, steps};
 
 pub async fn show_status(page: Page) -> Response {
@@ -54,7 +55,7 @@ async fn status(page: &Page) -> CallResult<(Option<Purpose>, Markup)> {
     let obstacle = payment.obstacle.as_ref();
     let (current, tone, state) = match (payment.state.as_str(), step) {
         ("done", _) => (4, Tone::Good, "Sent"),
-        ("failed", _) => (0, Tone::Bad, "Failed"),
+        ("failed", _) => (0, Tone::Bad, failure::title(payment)),
         (_, Some("signing")) => (2, Tone::Plain, "Signing"),
         _ if obstacle.is_some_and(|obstacle| obstacle.kind == ObstacleType::Coins) => {
             (0, Tone::Warn, "Waiting for coins")
@@ -84,7 +85,7 @@ async fn status(page: &Page) -> CallResult<(Option<Purpose>, Markup)> {
         @if let Some(subject) = &subject { (subject.card(is_settled)) }
         div #status .narrow { (card_with("Progress", html! { div role="status" { (state) } }, html! {
             @if let Some(error) = payment.error.as_deref() {
-                (banner(Tone::Bad, prose(page, error)))
+                (failure::explanation(page, payment, error, noun).await)
                 p {
                     @if let Some(rest) = purpose.and_then(Purpose::otherwise) { "Without the " (noun) ", " (rest) ". " }
                     "Look at Approvals and the history before you try again."

@@ -209,12 +209,13 @@ pub async fn last_step(page: &Page) -> Markup {
         @if lacks_policy && page.rpc.is_administrator() {
             @let quorum = page.rpc.get::<QuorumInfo>("getquoruminfo").await.unwrap_or_default();
             div #unfinished { (card("Last step: let this node sign", html! {
-                p { "This node signs nothing until it has a policy. Every member chooses its own, and can change it later." }
                 (page.post("/setup/policy", "stack", html! {
+                    (fingerprint_check(page, &quorum))
+                    p { "This node signs nothing until it has a policy. Every member chooses its own, and can change it later." }
                     (upkeep::offer(&quorum))
                     div.actions {
                         button.primary { "Ask me about every payment" }
-                        a.button href=(page.url("/policy")) { "Write other rules" }
+                        button name="other_rules" { "Write other rules" }
                     }
                 }))
             })) }
@@ -222,15 +223,39 @@ pub async fn last_step(page: &Page) -> Markup {
     }
 }
 
+/// Fields for a form that sets a member's first policy. As in `keyless-cli -setup`, the comparison comes before that policy.
+pub fn fingerprint_check(page: &Page, quorum: &QuorumInfo) -> Markup {
+    html! {
+        @if !quorum.devquorum {
+            dl {
+                dt { "Wallet's fingerprint" } dd { strong.mono { (quorum.fingerprint) } }
+                dt { (quorum.threshold) " of " (quorum.members.len()) " must sign" }
+                dd { @for member in &quorum.members { p { (Name::of(page, &member.peerid).full_chip()) } } }
+            }
+            label.choice {
+                input type="checkbox" name="compared" required;
+                span {
+                    "The other operators see the same wallet fingerprint." br;
+                    small { "Compare it in person or by voice. If it differs, send no coins to this wallet." }
+                }
+            }
+        }
+    }
+}
+
 pub async fn set_first_policy(page: Page) -> Response {
+    if page.form.find("other_rules").is_some() {
+        return page.redirect("/policy", &[]);
+    }
     let set = async {
         let mut current = Current::load(&page).await?;
         if current.info.policy.is_some() {
             return Err(CallError::invalid("This node has a policy by now. Change it on the Policy page."));
         }
         current.policy["rules"] = upkeep::before(&page.form, vec![json!({"name": "all", "action": "ask"})]);
+        current.policy["messages"] = json!(true);
         let warnings = page.rpc.act("setsigningpolicy", json!([current.policy.to_string()])).await?;
-        Ok(Outcome::done("This node now signs the payments that you approve.", &warnings))
+        Ok(Outcome::done("This node now signs the payments and proofs that you approve.", &warnings))
     };
     page.finish("/", set.await)
 }

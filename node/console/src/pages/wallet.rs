@@ -1,7 +1,7 @@
-//! The balance, its chart, and the history with its search and filters.
+//! The balance, its chart, and the history with its search and filters. The history includes the wallet's predecessors.
 
 use axum::response::Response;
-use keyless_api::books::{Entry, History};
+use keyless_api::books::History;
 use maud::{Markup, html};
 use serde_json::json;
 
@@ -19,11 +19,12 @@ const PAGE_SIZE: usize = 20;
 const CHART_ROWS: usize = 250;
 /// The query parameters that are options of `listhistory`.
 const FILTERS: [&str; 5] = ["search", "category", "status", "from", "to"];
-const CATEGORIES: [(&str, &str); 6] = [
+const CATEGORIES: [(&str, &str); 7] = [
     ("receive", "Deposits"),
     ("send", "Payments"),
     ("cancellation", "Cancellations"),
     ("transfer", "Transfers to self"),
+    ("move", "Moves"),
     ("mined", "Mined"),
     ("joint", "Joint transactions"),
 ];
@@ -33,20 +34,19 @@ pub async fn show(page: Page) -> Response {
     layout::page(&page, "History", content(&page).await).await
 }
 
-/// The rows of this page, and whether older ones exist.
-async fn listed(page: &Page, is_filtered: bool) -> CallResult<(Vec<Entry>, bool)> {
+/// The rows of this page.
+async fn listed(page: &Page, is_filtered: bool) -> CallResult<History> {
     let skip = page.page_number() * PAGE_SIZE;
     if !is_filtered && !page.rpc.may_call("listhistory") {
         let entries = page.rpc.call::<Vec<CoreEntry>>("listtransactions", json!(["*", PAGE_SIZE + 1, skip])).await?;
         let rows = entries.iter().rev().take(PAGE_SIZE).cloned().map(history::from_core_entry);
-        return Ok((rows.collect(), entries.len() > PAGE_SIZE));
+        return Ok(History { transactions: rows.collect(), more: entries.len() > PAGE_SIZE, warnings: Vec::new() });
     }
-    let mut options = json!({"count": PAGE_SIZE, "skip": skip, "grouped": true});
+    let mut options = json!({"count": PAGE_SIZE, "skip": skip, "grouped": true, "predecessors": true});
     for name in FILTERS {
         options[name] = json!(page.query.get(name));
     }
-    let found = page.rpc.call::<History>("listhistory", json!([options])).await?;
-    Ok((found.transactions, found.more))
+    page.rpc.call("listhistory", json!([options])).await
 }
 
 async fn content(page: &Page) -> CallResult<Markup> {
@@ -57,15 +57,13 @@ async fn content(page: &Page) -> CallResult<Markup> {
     let history = match listed(page, is_filtered).await {
         Err(error) if error.code == CallError::INVALID_INPUT => banner(Tone::Bad, html! { (error.message) }),
         Err(error) => return Err(error),
-        Ok((rows, _)) if rows.is_empty() && is_filtered => empty(Icon::Info, "No transaction matches", html! {}),
-        Ok((rows, _)) if rows.is_empty() => empty(
-            Icon::Wallet,
-            "No transactions yet",
-            html! { p { "Payments to and from this wallet will appear here." } },
-        ),
-        Ok((rows, has_older)) => html! {
-            (history::list(page, &rows))
-            (pager(page, has_older))
+        Ok(found) => html! {
+            @for warning in &found.warnings { (banner(Tone::Warn, html! { (warning) })) }
+            @if !found.transactions.is_empty() { (history::list(page, &found.transactions)) (pager(page, found.more)) }
+            @else if is_filtered { (empty(Icon::Info, "No transaction matches", html! {})) }
+            @else {
+                (empty(Icon::Wallet, "No transactions yet", html! { p { "Payments to and from this wallet will appear here." } }))
+            }
         },
     };
     Ok(html! {

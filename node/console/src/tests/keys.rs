@@ -91,8 +91,13 @@ async fn after_two_moves() -> Fixture {
     let fixture = Fixture::start(Network::Regtest).await;
     fixture.answer("listwallets", json!(["first", "other", "second", "third"]));
     let left = json!([{"type": "retired_has_coins", "summary": "A deposit is left."}]);
-    *fixture.node.quorums.lock() =
-        json!({"first": {"successor": "second", "warning_details": left}, "second": {"successor": "third"}});
+    let related = |names: [&str; 2]| names.map(|name| json!({"wallet": name, "loaded": true}));
+    *fixture.node.quorums.lock() = json!({
+        "first": {"successor": "second", "superseded_by": "third", "relatives": related(["second", "third"]),
+                  "warning_details": left},
+        "second": {"successor": "third", "superseded_by": "third", "relatives": related(["first", "third"])},
+        "third": {"relatives": related(["first", "second"])},
+    });
     fixture
 }
 
@@ -109,18 +114,37 @@ async fn the_console_opens_the_last_successor_and_shows_what_is_left_behind() {
 }
 
 #[tokio::test]
-async fn the_emergency_stop_freezes_predecessors_and_successors() {
+async fn a_reported_successor_is_opened_only_once_it_supersedes_the_wallet() {
+    let fixture = Fixture::start(Network::Regtest).await;
+    fixture.answer("listwallets", json!(["old", "reported"]));
+    for (superseded_by, opened) in [(None, "old"), (Some("reported"), "reported")] {
+        *fixture.node.quorums.lock() = json!({
+            "old": {"superseded_by": superseded_by, "relatives": [{"wallet": "reported", "loaded": true}]},
+            "reported": {"relatives": [{"wallet": "old", "relation": "predecessor", "loaded": true}]},
+        });
+        let content = fixture.content("admin", "/").await;
+        assert!(content.contains(&format!("href=\"/receive?wallet={opened}\"")), "{content}");
+        assert_eq!(content.contains("/move?wallet=old\">If you agree"), superseded_by.is_some(), "{content}");
+    }
+}
+
+#[tokio::test]
+async fn the_emergency_stop_covers_all_wallets_unless_the_operator_limits_it() {
     let fixture = after_two_moves().await;
     let login = fixture.log_in("admin").await;
-    fixture.answer("freezewallet", json!({"warnings": ["Carol has not confirmed.", "\"third\" can still pay."]}));
-    for wallet in ["first", "second", "third"] {
-        fixture.node.calls.lock().clear();
-        let page = fixture.submit(&login, &format!("/freeze?wallet={wallet}"), "").await.text;
-        let mut frozen = fixture.called("freezewallet");
-        frozen.sort();
-        assert_eq!(frozen, ["first", "second", "third"]);
-        assert!(page.contains("Carol has not confirmed.") && !page.contains("can still pay"), "{page}");
+    let wallets =
+        json!([{"wallet": "first", "state": "done"}, {"wallet": "third", "state": "failed", "message": "No disk."}]);
+    fixture.answer("freezeallwallets", json!({"wallets": wallets, "warnings": ["Carol has not confirmed."]}));
+    let page = fixture.submit(&login, "/freeze?wallet=first", "").await.text.replace("&quot;", "'");
+    for text in
+        ["is stopped in the wallet 'first'.", "The wallet 'third' remains: No disk.", "Carol has not confirmed."]
+    {
+        assert!(page.contains(text), "{page}");
     }
+    assert!(fixture.called("freezewallet").is_empty());
+    fixture.submit(&login, "/freeze?wallet=second", "only=on").await;
+    assert_eq!(fixture.called("freezewallet"), ["second"]);
+    assert_eq!(fixture.called("freezeallwallets").len(), 1);
 }
 
 #[tokio::test]
@@ -153,6 +177,23 @@ async fn the_history_names_a_move_on_both_sides() {
                 "{content}"
             );
         }
+    }
+}
+
+#[tokio::test]
+async fn the_books_lead_to_a_predecessor_or_say_that_it_is_left_out() {
+    let fixture = Fixture::start(Network::Regtest).await;
+    let rows = json!([{"txid": "01", "wallet": "new"}, {"txid": "02", "wallet": "old"}]);
+    fixture.answer("listhistory", json!({"transactions": rows}));
+    let content = fixture.content("admin", "/wallet?wallet=new").await;
+    for text in ["wallet=new&amp;txid=01", "wallet=old&amp;txid=02", "in <bdi>old"] {
+        assert!(content.contains(text), "{text}: {content}");
+    }
+    fixture.answer("listhistory", json!({"warnings": ["This leaves out old."]}));
+    assert!(fixture.content("admin", "/wallet?search=INV-8").await.contains("This leaves out old."));
+    for (loaded, text) in [(true, "It includes the predecessor"), (false, "It leaves out the predecessor")] {
+        fixture.answer("getquoruminfo", json!({"relatives": [{"relation": "predecessor", "loaded": loaded}]}));
+        assert!(fixture.content("admin", "/export").await.contains(text), "{text}");
     }
 }
 

@@ -168,7 +168,7 @@ async fn set_up_ends_with_a_first_policy_and_never_replaces_one() {
         assert!(fixture.content("admin", path).await.contains("/setup/policy"), "{path}");
     }
     assert!(!fixture.submit(&login, "/setup/policy", "").await.text.contains("/setup/policy"));
-    let expected = json!({"cross_scheme": false, "rules": [{"name": "all", "action": "ask"}]});
+    let expected = json!({"cross_scheme": false, "messages": true, "rules": [{"name": "all", "action": "ask"}]});
     assert_eq!(*fixture.node.policy.lock(), Some(expected));
 }
 
@@ -250,5 +250,60 @@ async fn a_warning_about_the_balance_keeps_the_argument_of_its_remedy() {
         fixture.answer("getwalletinfo", json!({"quorum": {}, "warnings": [warning]}));
         let content = fixture.content("admin", "/wallet").await;
         assert!(content.contains(warning), "{content}");
+    }
+}
+
+#[tokio::test]
+async fn equal_warnings_of_several_members_make_one_banner() {
+    let fixture = Fixture::start(Network::Regtest).await;
+    let joint = "Each of a and b has retired it.";
+    let warning = |member: &str, joint: Option<&str>| json!({"summary": format!("Only {member}."), "joint_summary": joint, "next_step": "Retire", "command": ["retirewallet"]});
+    let details = [warning("a", Some(joint)), warning("c", None), warning("b", Some(joint))];
+    fixture.answer("getquoruminfo", json!({"warning_details": details}));
+    for path in ["/", "/members", "/move"] {
+        let content = fixture.content("admin", path).await;
+        assert_eq!(
+            [joint, "Only a.", "Only b.", "Only c."].map(|text| content.matches(text).count()),
+            [1, 0, 0, 1],
+            "{path}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_new_member_compares_the_wallets_fingerprint_before_its_first_policy() {
+    let fixture = Fixture::start(Network::Signet).await;
+    let login = fixture.log_in("admin").await;
+    fixture.answer("getquoruminfo", json!({"fingerprint": "a5f6 5c2f"}));
+    for (policy, is_asked) in [(json!({}), false), (Value::Null, true)] {
+        *fixture.node.policy.lock() = Some(policy);
+        for path in ["/", "/approvals", "/policy"] {
+            let content = fixture.content("admin", path).await;
+            let parts = ["a5f6 5c2f", "name=\"compared\" required"];
+            assert_eq!(parts.map(|text| content.contains(text)), [is_asked; 2], "{path}");
+        }
+    }
+    assert!(
+        fixture.submit(&login, "/setup/policy", "compared=on&other_rules=").await.text.contains("No policy is set")
+    );
+}
+
+#[tokio::test]
+async fn a_rejected_payment_says_who_rejected_it_and_why() {
+    let fixture = Fixture::start(Network::Regtest).await;
+    let error = "0 of 1 needed co-signers are ready";
+    let answers = json!([{"member": "bob", "reason": "Not our invoice"}]);
+    fixture.answer("listpaymentrequests", json!([{"txid": "02", "state": "rejected", "answers": answers}]));
+    for (reason, title) in [("rejected", "Rejected"), ("too_few_members", "Failed"), ("may_still_be_paid", "Failed")] {
+        let session = json!({"id": "07", "kind": "payment", "state": "failed", "txid": "02", "error": error,
+                             "error_reason": reason});
+        fixture.answer("listsigningsessions", json!([session]));
+        let content = fixture.content("admin", "/send/status?id=07").await;
+        assert!(content.contains(&format!(">{title}<")), "{content}");
+        assert_eq!(
+            [content.contains("Not our invoice"), !content.contains(error)],
+            [reason == "rejected"; 2],
+            "{content}"
+        );
     }
 }

@@ -1,4 +1,4 @@
-//! What the policy's forms write for `cross_scheme` and `loosening_delay`.
+//! What the policy's forms write for `cross_scheme`, `loosening_delay` and `messages`.
 
 use super::*;
 
@@ -69,4 +69,19 @@ async fn a_wallet_with_a_fallback_key_is_offered_the_rule_for_renewals() {
         );
     }
     assert!(fixture.content("admin", "/policy").await.contains("their fees stay within"));
+}
+
+#[tokio::test]
+async fn the_simple_policy_asks_about_proofs_unless_the_operator_refuses_them() {
+    let fixture = Fixture::start(Network::Signet).await;
+    let login = fixture.log_in("admin").await;
+    for (before, is_refusal_proposed) in [(Value::Null, false), (json!({"messages": true}), false), (json!({}), true)] {
+        for (answer, messages) in [("ask", true), ("refuse", false)] {
+            *fixture.node.policy.lock() = Some(before.clone());
+            let form = fixture.get(&login, "/policy").await;
+            assert_eq!(form.between("value=\"refuse\"", '>').contains("selected"), is_refusal_proposed, "{before}");
+            fixture.submit(&login, TEMPLATE.0, &format!("proofs={answer}")).await;
+            assert_eq!(fixture.node.policy.lock().clone().unwrap()["messages"], messages);
+        }
+    }
 }

@@ -33,6 +33,7 @@ pub fn category(row: &Entry) -> (Icon, &'static str) {
         (Category::Send, Status::Confirmed | Status::Unconfirmed) => (Icon::Send, "Sent"),
         (Category::Send, _) => (Icon::Send, "Payment"),
         (Category::Cancellation, _) => (Icon::Cross, "Cancellation"),
+        (Category::Move, _) => (Icon::Wallet, "Move"),
         (Category::Transfer, _) => (Icon::Wallet, "Transfer to self"),
         (Category::Mined, _) => (Icon::Block, "Mined"),
         (Category::Joint, _) => (Icon::Members, "Joint transaction"),
@@ -84,11 +85,13 @@ fn row(page: &Page, entry: &Entry) -> Markup {
     let is_bumped = entry.versions.iter().any(|version| version.category == entry.category && version.fee < entry.fee);
     let cancellation_fee =
         successor(entry).filter(|_| entry.status == Status::Cancelled).and_then(|version| version.fee);
+    let predecessor = entry.wallet.as_deref().filter(|name| page.rpc.wallet.as_deref() != Some(*name));
+    let wallet = predecessor.or(page.rpc.wallet.as_deref());
     html! {
         tr {
             td {
-                a.with-icon href=(page.url_with("/wallet/transaction", &[("txid", &entry.txid)])) { (icon) (kind) }
-                " " span.subject { (subject(entry)) }
+                a.with-icon href=(url("/wallet/transaction", wallet, &[("txid", &entry.txid)])) { (icon) (kind) }
+                " " span.subject { (subject(entry)) @if let Some(name) = predecessor { " " small { "· in " bdi { (name) } } } }
             }
             td.muted { (time(entry.time)) }
             td { (status(entry)) @if is_bumped && counts_toward_balance(entry.status) { " " small { "Fee raised" } } }

@@ -24,6 +24,9 @@ pub async fn page(page: &Page, title: &str, content: CallResult<Markup>) -> Resp
                 div.topbar {
                     (brand(page.app.config.network))
                     @if pending > 0 { a #waiting .count href=(page.url("/approvals")) aria-label={ (pending) " waiting for approval" } { (pending) } }
+                    @if page.rpc.wallet.is_some() && page.rpc.is_offered_form("/freeze") {
+                        a #stop .button.danger href={ (page.url("/")) "#freeze" } aria-label="Emergency stop" { "Stop" }
+                    }
                     button #menu type="button" aria-expanded="false" aria-controls="navigation" { (Icon::Menu) "Menu" }
                 }
                 (menu::main(page, pending))

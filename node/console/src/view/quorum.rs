@@ -85,7 +85,7 @@ pub fn warning_banners(page: &Page, quorum: &Quorum) -> Markup {
         matches!(warning.kind.as_str(), "backup_outdated" | "backup_unverified" | "balance_uncertain")
     };
     html! {
-        @for warning in &quorum.info.warning_details { @if !is_shown_in_place(warning) { (warning_banner(page, warning)) } }
+        @for warning in &quorum.info.distinct_warnings() { @if !is_shown_in_place(warning) { (warning_banner(page, warning)) } }
     }
 }
 
@@ -97,16 +97,24 @@ pub fn warnings_for_page(page: &Page, quorum: &Quorum) -> Markup {
 /// The warnings that the page at `path` deals with.
 pub fn warnings_with_remedy(page: &Page, quorum: &Quorum, path: &str) -> Markup {
     let belongs = |warning: &&Warning| remedy(warning) == Some(path) || home(warning) == Some(path);
-    html! { @for warning in quorum.info.warning_details.iter().filter(belongs) { (warning_banner(page, warning)) } }
+    html! { @for warning in quorum.info.distinct_warnings().iter().filter(belongs) { (warning_banner(page, warning)) } }
 }
 
-/// A retired wallet's warnings about its coins, for the wallet that the console opens in its place.
+/// A superseded wallet's warnings about its coins and its retirement, for the wallet that the console opens in its place.
 pub fn retired_warnings(page: &Page, retired: &QuorumInfo) -> Markup {
+    let step = |text: &str| html! { p { a href=(url("/move", Some(&retired.wallet), &[])) { (text) } } };
     html! {
+        @if retired.successor.is_none() {
+            (banner(Tone::Warn, html! {
+                "Other members have retired the wallet " strong { bdi { (retired.wallet) } } ". This node has not, and still hands \
+                 out its addresses."
+                (step("If you agree, retire it here too"))
+            }))
+        }
         @for warning in retired.warning_details.iter().filter(|warning| home(warning).is_some()) {
             (banner(tone(warning), html! {
                 strong { "Retired wallet " bdi { (retired.wallet) } ": " } (summary(page, Some(&retired.wallet), warning))
-                p { a href=(url("/move", Some(&retired.wallet), &[])) { "Move its coins" } }
+                (step("Move its coins"))
             }))
         }
     }

@@ -12,8 +12,8 @@ use crate::share::retirement::Successor;
 use crate::share::warnings::Observed;
 use crate::wire::freeze::{Freeze, FreezeRecord, ObeyedFreeze};
 use crate::wire::warnings::{
-    DiskFailure, FormerRosters, Loosening, Loosenings, Report, RetiredFor, ShareCopies, ShareCopy, SuspensionList,
-    suspension_subject,
+    BackupKeyInUse, DescriptorList, DiskFailure, FormerRosters, Loosening, Loosenings, Report, RetiredFor, ShareCopies,
+    ShareCopy, SuspensionList, suspension_subject,
 };
 
 #[test]
@@ -39,6 +39,10 @@ fn warning_reports_keep_their_bytes() {
         golden.value("observed", &Observed { outdated: [member(1)].into(), loosenings });
         let copy = |epoch, threshold| Some(ShareCopy { epoch: Epoch(epoch), threshold });
         golden.bytes("paper/key", PAPER_EPOCH);
+        golden.bytes("backup-key/subject", BackupKeyInUse::SUBJECT);
+        golden.value("backup-key", &BackupKeyInUse { fingerprint: Some([1, 2, 3, 4, 5, 6, 7, 8]), changed: Some(300) });
+        golden.bytes("descriptors/subject", DescriptorList::SUBJECT);
+        golden.value("descriptors", &DescriptorList(vec!["first".to_owned(), "second".to_owned()]));
         golden.bytes("copies/subject", ShareCopies::SUBJECT);
         golden.value("copies", &ShareCopies { paper: copy(200, 2), backup: copy(300, 3) });
         let wallet = WalletId([8; 32]);

@@ -33,8 +33,7 @@ pub fn successors(share_state: &EpochState) -> BTreeSet<WalletId> {
             && !share_state.excluded().contains(&fact.author)
     };
     let reported = facts.iter().filter(is_heeded).filter_map(decode::<RetiredFor>).map(|report| report.successor);
-    let own = share_state.retirement().successor().map(|successor| successor.wallet);
-    reported.chain(own).collect()
+    reported.chain(share_state.retirement().retired_for()).collect()
 }
 
 /// All that can be reached from a wallet along these links.

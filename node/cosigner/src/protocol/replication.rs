@@ -4,10 +4,12 @@
 //! a digest of all their facts, and a member with another digest pulls what it lacks, of any author.
 
 mod authors;
+pub mod descriptors;
 pub(crate) mod freezes;
 mod pull;
 pub mod quota;
 pub(crate) mod reports;
+mod retirement;
 pub(crate) mod suspensions;
 
 use std::sync::Arc;

@@ -38,7 +38,7 @@ pub enum UnfitSuccessor {
 
 /// Uses only first-hand knowledge, so that one member's false report cannot hold up a move.
 pub fn check_successor(successor: &EpochState) -> Result<(), UnfitSuccessor> {
-    if successor.retirement().successor().is_some() {
+    if successor.retirement().retired_for().is_some() {
         return Err(UnfitSuccessor::Retired);
     }
     if successor.later().is_out() {
@@ -90,9 +90,10 @@ pub fn successor_scripts<'a>(
     (!paid.is_empty()).then_some((successor, paid))
 }
 
-/// The successor that a request pays, with the scripts that are its own.
+/// The successor that a request pays, with the scripts that are its own. Coins of a registered descriptor are not moved but paid:
+/// the successor's quorum could spend them alone.
 fn moved(cx: Signer<'_>, share_state: &EpochState, checked: &Checked) -> Option<(Successor, HashSet<ScriptBuf>)> {
-    let spend = checked.spend.as_ref().filter(|spend| !spend.is_loose)?;
+    let spend = checked.spend.as_ref().filter(|spend| !spend.is_loose && !checked.spends_registered)?;
     successor_scripts(cx.shares, share_state, spend.recipients.iter().map(|(script, _)| script.as_script()))
 }
 

@@ -12,7 +12,7 @@ use tss_wallet::text::escape_controls;
 use crate::context::parts::Publishing;
 use crate::error::facts::FactError;
 use crate::protocol::replication::reports::{has_other_operators, own_report, publish_report, send_unstored};
-use crate::protocol::replication::{freezes, suspensions};
+use crate::protocol::replication::{descriptors, freezes, suspensions};
 use crate::schema::rows;
 use crate::session::messenger::Messenger;
 use crate::share::epoch::EpochState;
@@ -21,8 +21,8 @@ use crate::share::{copies, rosters};
 use crate::wire::refusal::peer_name;
 use crate::wire::version::{Feature, Negotiated};
 use crate::wire::warnings::{
-    DiskFailure, FormerRosters, Loosening, Loosenings, MAX_LOOSENINGS, MAX_REPORT_BYTES, PolicyReplaced, Report,
-    RetiredFor, ShareCopies, shortened,
+    BackupKeyInUse, DiskFailure, FormerRosters, Loosening, Loosenings, MAX_LOOSENINGS, MAX_REPORT_BYTES,
+    PolicyReplaced, Report, RetiredFor, ShareCopies, shortened,
 };
 
 /// How long a loosening is shown after it has both arrived here and taken effect.
@@ -46,6 +46,8 @@ pub(crate) fn maintain(cx: Publishing<'_>) {
         publish_suspensions(cx, &share_state);
         publish_retirement(cx, &share_state);
         publish_policy_replaced(cx, &share_state);
+        warn_if_unpublished(&share_state, descriptors::publish_own(cx, &share_state));
+        rows::or_warn(share_state.db(), descriptors::remember(cx, &share_state));
         if own_report::<DiskFailure>(cx.me(), &share_state).is_some() {
             publish::<DiskFailure>(cx, &share_state, None);
         }
@@ -80,7 +82,7 @@ pub(crate) fn publish_suspensions(cx: Publishing<'_>, share_state: &EpochState) 
 }
 
 pub(crate) fn publish_retirement(cx: Publishing<'_>, share_state: &EpochState) {
-    let report = share_state.retirement().successor().map(|stored| RetiredFor { successor: stored.wallet });
+    let report = share_state.retirement().retired_for().map(|successor| RetiredFor { successor });
     if own_report::<RetiredFor>(cx.me(), share_state) != report {
         publish(cx, share_state, report.as_ref());
     }
@@ -111,6 +113,19 @@ pub fn publish_copies(cx: Publishing<'_>, share_state: &EpochState) {
     if let Some(recorded) = rows::or_warn(share_state.db(), recorded).filter(|recorded| *recorded != published) {
         publish(cx, share_state, Some(&recorded));
     }
+}
+
+/// Tells the other members the fingerprint of this member's recovery key, if it has changed.
+pub fn publish_backup_key(cx: Publishing<'_>, share_state: &EpochState, fingerprint: Option<[u8; 8]>) {
+    let published = own_report::<BackupKeyInUse>(cx.me(), share_state);
+    if published.as_ref().and_then(|published| published.fingerprint) == fingerprint {
+        return;
+    }
+    let has_no_backup =
+        copies::recorded(share_state.db(), share_state.public()).is_ok_and(|copies| copies.backup.is_none());
+    let is_set_up = published.is_none() && has_no_backup;
+    let report = BackupKeyInUse { fingerprint, changed: (!is_set_up).then(|| cx.chain.now()) };
+    publish(cx, share_state, Some(&report));
 }
 
 /// `None` withdraws the report.

@@ -22,8 +22,12 @@ pub const DEALERS_PREFIX: &[u8] = b"dealers/";
 pub const JOINING: &[u8] = b"joining";
 /// The epoch of this member's paper share, as four big-endian bytes.
 pub const PAPER_EPOCH: &[u8] = b"paper-epoch";
+/// How many descriptors were registered when that paper was recorded, in the same form.
+pub const PAPER_DESCRIPTORS: &[u8] = b"paper-descriptors";
 /// The stamp of this member's last backup, which starts with its epoch in the same form.
 pub const LAST_BACKUP: &[u8] = b"last-backup";
+/// The name and hash of the last backup that was encrypted to a recovery key.
+pub const ENCRYPTED_BACKUP: &[u8] = b"encrypted-backup";
 
 // Address leases
 
@@ -69,6 +73,8 @@ pub const SUSPENDED_PREFIX: &[u8] = b"suspended/";
 pub const FREEZES: &[u8] = b"freezes";
 /// Present while the wallet is retired on this member.
 pub const SUCCESSOR: &[u8] = b"successor";
+/// The successor that this member had published before a restore, until its operator confirms or undoes that.
+pub const RELEARNED_SUCCESSOR: &[u8] = b"relearned-successor";
 /// What this member has noticed about the others, for its warnings.
 pub const OBSERVED: &[u8] = b"observed";
 /// When each other member was last connected.

@@ -3,13 +3,18 @@
 //! Whole scripts are compared, since key origins are only hints. Nobody leases these addresses, so only a fixed range counts: a
 //! coordinator could otherwise hide change at an index that no wallet looks at.
 
-use std::collections::{BTreeMap, HashMap};
+mod key_uses;
+
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
 use bitcoin::{Script, ScriptBuf};
 use parking_lot::Mutex;
+use tss_wallet::policy::CrossScheme;
 use tss_wallet::wallet::engine::{DescriptorFacts, EngineError, PublicDescriptor, ScriptEngine};
 use tss_wallet::wallet::keychain::{AccountXpub, AddressType, Keychains};
+
+use self::key_uses::{KeyUse, key_uses};
 
 /// The indexes of each branch that count: as many as Core watches after an import.
 const RANGE: u32 = 1_000;
@@ -31,6 +36,20 @@ pub enum DescriptorError {
         "it contains no key of this wallet. Copy one from listdescriptors with its origin, and end it with /<0;1>/*"
     )]
     NoOwnKey,
+    #[error("it has this wallet's key in musig(), for which the quorum cannot sign. Use multi_a() in a script path")]
+    Musig,
+    #[error(
+        "it has this wallet's key on other branches than /<0;1>/*, or without its origin, and the quorum cannot sign there. \
+         Use the key of a second wallet for that path"
+    )]
+    OtherBranch,
+    #[error("it lists one key twice in a multisig, so fewer signers are enough than it says. Use distinct keys")]
+    RepeatedKey,
+    #[error(
+        "cross_scheme: false forbids signing with that key in it. Use the key of the wallet's tr() descriptor in taproot, and \
+         that of wpkh() elsewhere"
+    )]
+    OtherScheme,
 }
 
 impl From<EngineError> for DescriptorError {
@@ -56,13 +75,58 @@ fn branches(engine: &dyn ScriptEngine, text: &str) -> Result<[DescriptorFacts; 2
 /// Checks that a wallet with these keys can register a descriptor.
 pub fn check(engine: &dyn ScriptEngine, keys: &Keychains, text: &str) -> Result<(), DescriptorError> {
     let branches = branches(engine, text)?;
-    // The wallet finds its key in a PSBT by this origin and these branches, and could not sign for any other.
-    let is_in_both = |AccountXpub { fingerprint, path, xpub, .. }: &AccountXpub| {
-        let key = |number| format!("[{fingerprint}/{path}]{xpub}/{number}/*");
-        (0..).zip(&branches).all(|(number, branch): (u8, _)| branch.normalized.contains(&key(number)))
+    let is_in_both = |account: &AccountXpub| {
+        (0..).zip(&branches).all(|(number, branch)| branch.normalized.contains(&key_expression(account, number)))
     };
     let has_own_key = AddressType::ALL.into_iter().filter_map(|kind| keys.account(kind)).any(is_in_both);
     if has_own_key { Ok(()) } else { Err(DescriptorError::NoOwnKey) }
+}
+
+/// Checks that the quorum signs wherever a descriptor has a key of the wallet.
+pub fn check_signable(
+    engine: &dyn ScriptEngine,
+    keys: &Keychains,
+    text: &str,
+    cross_scheme: CrossScheme,
+) -> Result<(), DescriptorError> {
+    for (number, branch) in (0_u8..).zip(branches(engine, text)?) {
+        let uses = key_uses(&branch.normalized);
+        let mut listed = HashSet::new();
+        if !uses
+            .iter()
+            .filter(|found| found.function.contains("multi"))
+            .all(|found| listed.insert((found.call, found.key)))
+        {
+            return Err(DescriptorError::RepeatedKey);
+        }
+        for (kind, account) in AddressType::ALL.into_iter().filter_map(|kind| Some((kind, keys.account(kind)?))) {
+            let xpub = account.xpub.to_string();
+            let is_crossing = (kind == AddressType::Bech32m) != branch.normalized.starts_with("tr(");
+            for KeyUse { key, function, .. } in uses.iter().filter(|found| found.key.contains(&xpub)) {
+                if *function == "musig" {
+                    return Err(DescriptorError::Musig);
+                }
+                if *key != key_expression(account, number) {
+                    return Err(DescriptorError::OtherBranch);
+                }
+                if is_crossing && cross_scheme == CrossScheme::Refused {
+                    return Err(DescriptorError::OtherScheme);
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The wallet finds its key in a PSBT by this origin and branch, and could not sign for any other.
+fn key_expression(AccountXpub { fingerprint, path, xpub, .. }: &AccountXpub, branch: u8) -> String {
+    format!("[{fingerprint}/{path}]{xpub}/{branch}/*")
+}
+
+/// Whether two texts are one descriptor. Wallets mark hardened steps in two ways, which changes the checksum too.
+pub(crate) fn are_same(one: &str, other: &str) -> bool {
+    let unified = |text: &str| text.split('#').next().unwrap_or_default().replace('\'', "h");
+    unified(one) == unified(other)
 }
 
 /// The scripts of one registered descriptor.

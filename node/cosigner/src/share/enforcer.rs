@@ -236,7 +236,7 @@ impl PolicyEnforcer {
         setting.check(crossing).map_err(Refusal::Policy)
     }
 
-    fn descriptor_texts(&self) -> Vec<String> {
+    pub fn descriptor_texts(&self) -> Vec<String> {
         self.state().policy.as_ref().map(|full| full.extensions.descriptors.clone()).unwrap_or_default()
     }
 

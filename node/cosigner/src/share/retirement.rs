@@ -8,12 +8,12 @@ use std::sync::Arc;
 use bitcoin::ScriptBuf;
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
-use tss_wallet::store::Batch;
+use tss_wallet::store::{Batch, Sync};
 use tss_wallet::wallet::keychain::{ChainId, KeyId, Keychains};
 use tss_wallet::{Family, WalletDb, WalletId};
 
 use crate::error::state::StateError;
-use crate::schema::keys::SUCCESSOR;
+use crate::schema::keys::{RELEARNED_SUCCESSOR, SUCCESSOR};
 use crate::schema::rows;
 use crate::share::enforcer::PolicyEnforcer;
 use crate::share::leases::AddressLeases;
@@ -58,13 +58,16 @@ pub struct Retirement {
     db: Arc<WalletDb>,
     guard: Arc<PolicyEnforcer>,
     successor: Mutex<Option<Successor>>,
+    /// Locked after `successor`. It is `None` while that is set.
+    relearned: Mutex<Option<WalletId>>,
     addresses: Mutex<Addresses>,
 }
 
 impl Retirement {
     pub(crate) fn open(db: &Arc<WalletDb>, guard: &Arc<PolicyEnforcer>) -> Result<Self, StateError> {
         let successor = Mutex::new(rows::get(db, "the wallet's successor", SUCCESSOR)?);
-        Ok(Self { db: Arc::clone(db), guard: Arc::clone(guard), successor, addresses: Mutex::default() })
+        let relearned = Mutex::new(rows::get(db, "the wallet's relearned successor", RELEARNED_SUCCESSOR)?);
+        Ok(Self { db: Arc::clone(db), guard: Arc::clone(guard), successor, relearned, addresses: Mutex::default() })
     }
 
     /// `None` unless the wallet is retired.
@@ -72,13 +75,31 @@ impl Retirement {
         self.successor.lock().clone()
     }
 
+    /// The successor that the operator has named, or that this member has relearned. It must not choose where coins go.
+    pub fn retired_for(&self) -> Option<WalletId> {
+        self.successor.lock().as_ref().map(|stored| stored.wallet).or(*self.relearned.lock())
+    }
+
+    /// Durably notes a retirement that this member had published. Returns false if the wallet is retired already.
+    pub(crate) fn relearn(&self, successor: WalletId) -> Result<bool, StateError> {
+        let stored = self.successor.lock();
+        if stored.is_none() {
+            let row = rows::encoded(&self.db, &successor)?;
+            self.db.write(Batch::new().put(Family::Claims, RELEARNED_SUCCESSOR, row), Sync::Yes)?;
+            *self.relearned.lock() = Some(successor);
+        }
+        Ok(stored.is_none())
+    }
+
     /// Retires the wallet, or with `None` undoes that. Durable, audited and counted against rollback on return. Naming the same
     /// successor again does not restart the delay.
     pub(crate) fn set(&self, next: Option<Successor>, now: u64) -> Result<(), StateError> {
         let (mut stored, mut batch) = (self.successor.lock(), Batch::new());
-        if stored.as_ref().map(|old| old.wallet) == next.as_ref().map(|new| new.wallet) {
+        let mut relearned = self.relearned.lock();
+        if relearned.is_none() && stored.as_ref().map(|old| old.wallet) == next.as_ref().map(|new| new.wallet) {
             return Ok(());
         }
+        batch.delete(Family::Claims, RELEARNED_SUCCESSOR);
         let (outcome, detail) = match &next {
             Some(new) => {
                 batch.put(Family::Claims, SUCCESSOR, rows::encoded(&self.db, new)?);
@@ -92,6 +113,7 @@ impl Retirement {
         };
         self.guard.write_audited(batch, now, outcome, detail)?;
         *stored = next;
+        *relearned = None;
         Ok(())
     }
 

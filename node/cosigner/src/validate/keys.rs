@@ -109,6 +109,13 @@ impl Own<'_> {
         registered.find(|descriptor| spent.iter().all(|coin| descriptor.contains(&coin.script_pubkey)))
     }
 
+    /// Whether any input belongs to a registered descriptor.
+    pub(super) fn spends_registered(&self, prevouts: &[Prevout]) -> bool {
+        let registered = self.enforcer.map(|enforcer| enforcer.registered(self.chain.scripts().as_ref()));
+        let spent = || prevouts.iter().filter_map(|prevout| prevout.output.as_ref());
+        registered.iter().flatten().any(|descriptor| spent().any(|coin| descriptor.contains(&coin.script_pubkey)))
+    }
+
     /// Separates payments from change. An output is change only if this member derives its script from a generated key on the
     /// internal branch, within the lease window. An imported key is never change: whoever imported it can still spend alone.
     /// If a registered descriptor pays, only its own change counts: the quorum alone could spend the wallet's.

@@ -80,6 +80,8 @@ pub struct Checked {
     pub proof: Option<Proof>,
     /// The registered descriptor whose coins the transaction spends.
     pub descriptor: Option<String>,
+    /// Whether it spends any coin of a registered descriptor, perhaps beside others.
+    pub spends_registered: bool,
 }
 
 /// What a BIP322 proof has beside its text and its address.
@@ -115,6 +117,7 @@ impl Checked {
             signer: Some(signer),
             proof: None,
             descriptor: None,
+            spends_registered: false,
         }
     }
 }
@@ -162,6 +165,9 @@ fn check_transaction(
     let mut items = sighash::items(tx, &prevouts, &signings)?;
     let dummy = dummy::sign(psbt, &prevouts, &signings);
     let paying = own.paying_descriptor(&prevouts);
+    let spends_registered = own.spends_registered(&prevouts);
+    // One coin of the wallet's own beside them must not turn a descriptor's coins into the wallet's change.
+    let change = if spends_registered { &[] } else { change };
     let Outputs { recipients, change: change_amount, reach } = own.outputs(tx, change, paying.as_deref())?;
     let txid = tx.compute_txid();
     let odd_sighashes = odd_sighashes(inputs);
@@ -213,6 +219,7 @@ fn check_transaction(
         signer: None,
         proof: None,
         descriptor: paying.map(|descriptor| descriptor.text.clone()),
+        spends_registered,
     })
 }
 

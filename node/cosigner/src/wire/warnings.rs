@@ -145,6 +145,27 @@ impl Report for ShareCopies {
     const SUBJECT: &'static [u8] = b"copies";
 }
 
+/// The descriptors that the author's policy registers.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DescriptorList(pub Vec<String>);
+
+impl Report for DescriptorList {
+    const SUBJECT: &'static [u8] = b"descriptors";
+}
+
+/// The recovery key to which the author encrypts its backups.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupKeyInUse {
+    /// `None` if the key was removed.
+    pub fingerprint: Option<[u8; 8]>,
+    /// Unix time. `None` for a key that was set before the author's first backup of this wallet.
+    pub changed: Option<u64>,
+}
+
+impl Report for BackupKeyInUse {
+    const SUBJECT: &'static [u8] = b"backup-key";
+}
+
 /// Cuts a text to [`MAX_TEXT_CHARS`], and marks the cut.
 pub fn shortened(text: &str) -> String {
     match text.chars().nth(MAX_TEXT_CHARS) {

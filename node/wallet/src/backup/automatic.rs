@@ -1,6 +1,7 @@
-//! `-backupdir`: an encrypted backup whenever the last one is outdated, read back before it counts.
+//! `-backupdir`: a backup whenever the last one is outdated, read back before it counts.
 //!
-//! A file's name follows from the share and its backup stamp, so the directory itself says whether a backup is due.
+//! With a recovery key, [`super::encrypted`] writes the file. Without one, only a share with a passphrase is written. That
+//! file's name follows from the share and its backup stamp, so the directory itself says whether a backup is due.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -11,40 +12,42 @@ use bitcoin::hex::DisplayHex as _;
 use keyless_cosigner::EpochState;
 use keyless_cosigner::env::Instant;
 use keyless_cosigner::error::state::StateError;
+use keyless_cosigner::protocol::warnings::publish_backup_key;
 use keyless_durable as durable;
 use keyless_rpc::wallet::backend::{Warning, WarningKind};
 use parking_lot::Mutex;
 
-use crate::backup::last_backup::{self, BackupStamp};
-use crate::backup::mounted::{self, DiskError};
-use crate::backup::{Backup, BackupError};
+use crate::backup::encrypted::{Wanted, Written};
+use crate::backup::last_backup::BackupStamp;
+use crate::backup::read_back::{AutomaticBackupError, Checked};
+use crate::backup::target::Target;
+use crate::backup::{Backup, exposed, file_names, mounted};
 use crate::disk::archive::{self, ArchiveError};
-use crate::disk::unpacked::{UnpackedError, UnpackedShare, with_unpacked};
 use crate::quorum::Keys;
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
-#[derive(Debug, thiserror::Error)]
-enum AutomaticBackupError {
-    #[error(transparent)]
-    Disk(#[from] DiskError),
-    #[error(transparent)]
-    Write(#[from] BackupError),
-    #[error(transparent)]
-    Archive(#[from] ArchiveError),
-    #[error(transparent)]
-    Share(#[from] StateError),
-    #[error("the file does not read back: {0}")]
-    Unpacked(#[from] UnpackedError),
-    #[error("the file holds another share")]
-    OtherShare,
+/// The file that holds the current share.
+#[derive(Clone)]
+enum Latest {
+    WithPassphrase { file: PathBuf, is_verified: bool },
+    WithRecoveryKey(Written),
+}
+
+impl Latest {
+    fn file(&self) -> &Path {
+        match self {
+            Self::WithPassphrase { file, .. } | Self::WithRecoveryKey(Written { file, .. }) => file,
+        }
+    }
 }
 
 #[derive(Default)]
 struct Progress {
-    /// The file that holds the current share, and whether it has been unsealed.
-    latest: Option<(PathBuf, bool)>,
+    latest: Option<Latest>,
     failure: Option<(Instant, String)>,
+    /// Updated by the maintenance tick, so that no RPC call waits for the backup disk.
+    exposed: Option<Warning>,
 }
 
 pub(crate) struct AutomaticBackup {
@@ -58,10 +61,23 @@ impl AutomaticBackup {
         Self { backup, running: tokio::sync::Mutex::default(), progress: Mutex::default() }
     }
 
+    pub(crate) fn warnings(&self) -> Vec<Warning> {
+        let problem = self.problem();
+        problem.into_iter().chain(self.progress.lock().exposed.clone()).collect()
+    }
+
     /// Why the directory gets no backup, if that is so.
-    pub(crate) fn problem(&self) -> Option<Warning> {
-        let (dir, keys) = (self.backup.options.backup_dir.as_ref()?.display(), self.backup.quorum.keys()?);
-        if !keys.share_state.secret().is_encrypted() {
+    fn problem(&self) -> Option<Warning> {
+        let keys = self.backup.quorum.keys()?;
+        let target = match Target::read(&self.backup.options) {
+            Ok(target) => target?,
+            Err(error) => {
+                let warning = Warning::new(WarningKind::BackupFailed, format!("No backup is written: {error}."));
+                return Some(warning.advise(" Run keyless-cli -setup backups"));
+            }
+        };
+        let dir = target.dir.display();
+        if target.key.is_none() && !keys.share_state.secret().is_encrypted() {
             let problem = format!("-backupdir takes only encrypted backups, so {dir} gets none of this share.");
             let warning = Warning::new(WarningKind::BackupFailed, problem).advise(" Run encryptwallet");
             return Some(warning.with_step(Some(("Set a passphrase", &["-stdin", "encryptwallet"]))));
@@ -73,22 +89,54 @@ impl AutomaticBackup {
         Some(Warning::new(WarningKind::BackupFailed, problem))
     }
 
-    /// The keys and their file, if it is yet to be written or can be verified now.
-    fn due(&self, has_passphrase: bool) -> Option<(Keys, PathBuf)> {
-        let dir = self.backup.options.backup_dir.as_ref().filter(|_| !self.backup.ledger.is_closed())?;
-        let keys = self.backup.quorum.keys().filter(|keys| keys.share_state.secret().is_encrypted())?;
-        let file = dir.join(file_name(self.backup.ledger.name(), &keys).ok()?);
+    /// The file that holds the current share, under the current settings.
+    pub(crate) fn current_file(&self) -> Option<PathBuf> {
+        let (keys, target) = self.keys_and_target()?;
+        let latest = self.progress.lock().latest.clone()?;
+        let is_current = match (&latest, target.key) {
+            (Latest::WithRecoveryKey(written), Some(key)) => {
+                Wanted::new(&self.backup, &keys, &target.dir, key).ok()?.is_held_by(written)
+            }
+            (Latest::WithPassphrase { file, .. }, None) => *file == self.plain_file(&keys, &target).ok()?,
+            _ => false,
+        };
+        is_current.then(|| latest.file().to_owned())
+    }
+
+    fn keys_and_target(&self) -> Option<(Keys, Target)> {
+        let keys = self.backup.quorum.keys().filter(|_| !self.backup.ledger.is_closed())?;
+        Some((keys, Target::read(&self.backup.options).ok()??))
+    }
+
+    /// Whether a file is yet to be written, or can be verified now.
+    fn is_due(&self, keys: &Keys, target: &Target, has_passphrase: bool) -> bool {
         let can_unseal = has_passphrase || keys.share_state.share().is_some();
-        let is_done = |(latest, is_verified): &(PathBuf, bool)| *latest == file && (*is_verified || !can_unseal);
-        let is_done = self.progress.lock().latest.as_ref().is_some_and(is_done) && file.is_file();
-        (!is_done).then_some((keys, file))
+        let latest = self.progress.lock().latest.clone();
+        match (target.key, latest) {
+            (Some(key), Some(Latest::WithRecoveryKey(written))) => Wanted::new(&self.backup, keys, &target.dir, key)
+                .is_ok_and(|wanted| !wanted.is_met_by(&written, can_unseal)),
+            (Some(_), _) => true,
+            (None, _) if !keys.share_state.secret().is_encrypted() => false,
+            (None, Some(Latest::WithPassphrase { file, is_verified })) => self
+                .plain_file(keys, target)
+                .is_ok_and(|wanted| wanted != file || (can_unseal && !is_verified) || !file.is_file()),
+            (None, _) => true,
+        }
     }
 
     /// Starts a backup if one is due, unless one has just failed.
     pub(crate) fn start_if_due(self: &Arc<Self>) {
-        let has_just_failed =
-            self.progress.lock().failure.as_ref().is_some_and(|(at, _)| at.elapsed() < RETRY_INTERVAL);
-        if !has_just_failed && self.running.try_lock().is_ok() && self.due(false).is_some() {
+        let Some(keys) = self.backup.quorum.keys().filter(|_| !self.backup.ledger.is_closed()) else { return };
+        let Ok(target) = Target::read(&self.backup.options) else { return };
+        report_key(&keys, target.as_ref());
+        let exposed = target.as_ref().and_then(|target| exposed::warning(self.backup.ledger.name(), &keys, target));
+        let has_just_failed = {
+            let mut progress = self.progress.lock();
+            progress.exposed = exposed;
+            progress.failure.as_ref().is_some_and(|(at, _)| at.elapsed() < RETRY_INTERVAL)
+        };
+        let is_due = || target.is_some_and(|target| self.is_due(&keys, &target, false));
+        if !has_just_failed && self.running.try_lock().is_ok() && is_due() {
             let this = Arc::clone(self);
             self.backup.env.spawn(async move || this.run(None).await);
         }
@@ -97,19 +145,27 @@ impl AutomaticBackup {
     /// Writes and verifies a backup if one is due. A locked share's backup can be verified only with the passphrase.
     pub(crate) async fn run(&self, passphrase: Option<&str>) {
         let _running = self.running.lock().await;
-        let Some((keys, file)) = self.due(passphrase.is_some()) else { return };
-        let (wallet, outcome) = (self.backup.ledger.name(), self.ensure(&keys.share_state, &file, passphrase).await);
+        let Some((keys, target)) = self.keys_and_target() else { return };
+        if !self.is_due(&keys, &target, passphrase.is_some()) {
+            return;
+        }
+        // The other members learn of a new key before any share is encrypted to it.
+        report_key(&keys, Some(&target));
+        let outcome = self.ensure(&keys, &target, passphrase).await;
+        let wallet = self.backup.ledger.name();
         let mut progress = self.progress.lock();
         match outcome {
-            Ok(is_verified) => {
-                tracing::info!(wallet, file = %file.display(), is_verified, "the current share is backed up");
-                *progress = Progress { latest: Some((file, is_verified)), failure: None };
+            Ok(latest) => {
+                tracing::info!(wallet, file = %latest.file().display(), "the current share is backed up");
+                progress.latest = Some(latest);
+                progress.failure = None;
             }
             Err(error) => {
                 // The backup stays due, so that the failure ends when its disk returns.
                 progress.latest = None;
                 if progress.failure.replace((Instant::now(), error.to_string())).is_none() {
-                    tracing::error!(wallet, file = %file.display(), %error, "the backup has failed, and will be retried");
+                    let dir = target.dir.display();
+                    tracing::error!(wallet, %dir, %error, "the backup has failed, and will be retried");
                 }
             }
         }
@@ -120,18 +176,36 @@ impl AutomaticBackup {
         drop(self.running.lock().await);
     }
 
-    /// Returns whether the share in the file was unsealed.
     async fn ensure(
+        &self,
+        keys: &Keys,
+        target: &Target,
+        passphrase: Option<&str>,
+    ) -> Result<Latest, AutomaticBackupError> {
+        mounted::prepare(&target.dir, &self.backup.options.files.backup_disk())?;
+        if let Some(key) = target.key {
+            let wanted = Wanted::new(&self.backup, keys, &target.dir, key)?;
+            return wanted.ensure(passphrase).await.map(Latest::WithRecoveryKey);
+        }
+        let file = self.plain_file(keys, target)?;
+        let is_verified = self.ensure_plain(&keys.share_state, &file, passphrase).await?;
+        Ok(Latest::WithPassphrase { file, is_verified })
+    }
+
+    /// Returns whether the share in the file was unsealed.
+    async fn ensure_plain(
         &self,
         share_state: &EpochState,
         file: &Path,
         passphrase: Option<&str>,
     ) -> Result<bool, AutomaticBackupError> {
-        if let Some(dir) = file.parent() {
-            mounted::prepare(dir, &self.backup.options.files.backup_disk())?;
-        }
+        let read_back = async || {
+            let checked = Checked::read(&self.backup.options.files, share_state, file, passphrase).await?;
+            checked.record(share_state)?;
+            Ok(checked.share.is_some())
+        };
         if file.exists() {
-            match self.read_back(share_state, file, passphrase).await {
+            match read_back().await {
                 Ok(is_verified) => return Ok(is_verified),
                 Err(error @ AutomaticBackupError::Archive(ArchiveError::Io { .. } | ArchiveError::Store(_))) => {
                     return Err(error);
@@ -143,45 +217,21 @@ impl AutomaticBackup {
             }
         }
         self.backup.try_write(file)?;
-        self.read_back(share_state, file, passphrase).await
+        read_back().await
     }
 
-    async fn read_back(
-        &self,
-        share_state: &EpochState,
-        file: &Path,
-        passphrase: Option<&str>,
-    ) -> Result<bool, AutomaticBackupError> {
-        let check = async |dir: &Path| {
-            let copy = UnpackedShare::open(dir)?;
-            if copy.keys.statement() != share_state.public().statement() {
-                return Err(AutomaticBackupError::OtherShare);
-            }
-            let is_verified = match passphrase {
-                Some(passphrase) => copy.prove(Some(passphrase)).map(|_| true)?,
-                None => share_state.secret().opens_copy(&copy.store)?,
-            };
-            let stamp = BackupStamp::of_store(&copy.store, &copy.db, copy.keys.epoch)?;
-            if last_backup::status(share_state).warning.is_some() {
-                stamp.record(share_state.db()).map_err(StateError::from)?;
-            }
-            if is_verified {
-                stamp.record_verified(share_state)?;
-            }
-            Ok(is_verified)
-        };
-        with_unpacked(&self.backup.options.files, file, check).await?
+    /// Its name ends in a hash that differs for each sharing, passphrase and tightening of the policy.
+    fn plain_file(&self, keys: &Keys, target: &Target) -> Result<PathBuf, StateError> {
+        let share_state = &keys.share_state;
+        let hash = sha256::Hash::hash(
+            &[share_state.public().statement().to_vec(), BackupStamp::of(share_state)?.value()].concat(),
+        );
+        let prefix = file_names::prefix(self.backup.ledger.name(), keys);
+        Ok(target.dir.join(format!("{prefix}{}-encrypted-{}.bak", share_state.epoch(), hash[..4].as_hex())))
     }
 }
 
-/// The wallet, the member and the epoch, and a hash that differs for each sharing, passphrase and tightening of the policy.
-fn file_name(wallet: &str, keys: &Keys) -> Result<String, StateError> {
-    let share_state = &keys.share_state;
-    let wallet: String =
-        wallet.chars().take(40).map(|letter| if letter.is_alphanumeric() { letter } else { '_' }).collect();
-    let member: String = keys.quorum.core().me().fingerprint().split(' ').take(2).collect();
-    let hash = sha256::Hash::hash(
-        &[share_state.public().statement().to_vec(), BackupStamp::of(share_state)?.value()].concat(),
-    );
-    Ok(format!("{wallet}-{member}-epoch{}-encrypted-{}.bak", share_state.epoch(), hash[..4].as_hex()))
+fn report_key(Keys { quorum, share_state }: &Keys, target: Option<&Target>) {
+    let fingerprint = target.and_then(|target| target.key).map(|key| key.fingerprint().0);
+    publish_backup_key(quorum.core().publishing(), share_state, fingerprint);
 }

@@ -40,9 +40,7 @@ impl BackupStamp {
             Protection::KeyFile => Vec::new(),
             Protection::Passphrase(params) => params.salt.to_vec(),
         };
-        let registered = db.get(Family::Claims, REGISTERED_DESCRIPTORS)?.unwrap_or_default();
-        let descriptors = u32::try_from(String::from_utf8_lossy(&registered).lines().count()).unwrap_or(u32::MAX);
-        Ok(Self { epoch, salt, tightening: last_tightening(db)?, descriptors })
+        Ok(Self { epoch, salt, tightening: last_tightening(db)?, descriptors: registered_count(db)? })
     }
 
     /// The row that records the backup. The backup holds it too, so that a restored wallet counts as backed up.
@@ -97,6 +95,12 @@ impl BackupStamp {
             || StateError::Damaged(share_state.dir().to_owned(), "the record of its last backup cannot be read");
         Self::from_value(&value).ok_or_else(damaged).map(Some)
     }
+}
+
+/// How many descriptors were ever registered.
+pub(super) fn registered_count(db: &WalletDb) -> Result<u32, StateError> {
+    let registered = db.get(Family::Claims, REGISTERED_DESCRIPTORS)?.unwrap_or_default();
+    Ok(u32::try_from(String::from_utf8_lossy(&registered).lines().count()).unwrap_or(u32::MAX))
 }
 
 /// The epoch of the last backup, and whether it is outdated.

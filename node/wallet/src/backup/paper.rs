@@ -3,12 +3,13 @@
 use keyless_cosigner::EpochState;
 use keyless_cosigner::error::state::StateError;
 use keyless_cosigner::protocol::warnings::publish_copies;
-use keyless_cosigner::schema::keys::PAPER_EPOCH;
+use keyless_cosigner::schema::keys::{PAPER_DESCRIPTORS, PAPER_EPOCH};
 use keyless_cosigner::share::rosters;
 use keyless_rpc::wallet::backend::{PaperStatus, Warning, WarningKind};
 use tss_wallet::store::{Batch, Sync};
 use tss_wallet::{Epoch, Family};
 
+use crate::backup::last_backup::registered_count;
 use crate::quorum::{Keys, NoKeysError};
 
 #[derive(Debug, thiserror::Error)]
@@ -31,6 +32,7 @@ pub(crate) fn record(Keys { quorum, share_state }: &Keys, epoch: Option<Epoch>) 
         Some(epoch) => batch.put(Family::Claims, PAPER_EPOCH, epoch.0.to_be_bytes()),
         None => batch.delete(Family::Claims, PAPER_EPOCH),
     };
+    batch.put(Family::Claims, PAPER_DESCRIPTORS, registered_count(share_state.db())?.to_be_bytes());
     share_state.db().write(&batch, Sync::Yes).map_err(StateError::from)?;
     publish_copies(quorum.core().publishing(), share_state);
     Ok(())
@@ -41,14 +43,29 @@ pub(crate) fn status(share_state: &EpochState) -> Result<Option<PaperStatus>, St
     let Some(value) = share_state.db().get(Family::Claims, PAPER_EPOCH)? else { return Ok(None) };
     let damaged = |_| StateError::Damaged(share_state.dir().to_owned(), "the record of its paper share cannot be read");
     let epoch = Epoch(u32::from_be_bytes(value.try_into().map_err(damaged)?));
-    let is_outdated = rosters::last_change(share_state.db())?.is_some_and(|changed| changed > epoch);
+    let is_outdated = has_other_members(share_state, u64::from(epoch.0))? || lacks_descriptors(share_state)?;
     Ok(Some(PaperStatus { epoch: u64::from(epoch.0), is_outdated }))
+}
+
+fn has_other_members(share_state: &EpochState, epoch: u64) -> Result<bool, StateError> {
+    Ok(rosters::last_change(share_state.db())?.is_some_and(|changed| u64::from(changed.0) > epoch))
+}
+
+/// Earlier releases recorded no number, so their sheets count as having no descriptor.
+fn lacks_descriptors(share_state: &EpochState) -> Result<bool, StateError> {
+    let row = share_state.db().get(Family::Claims, PAPER_DESCRIPTORS)?;
+    let on_sheet = row.and_then(|row| row.try_into().ok()).map_or(0, u32::from_be_bytes);
+    Ok(registered_count(share_state.db())? > on_sheet)
 }
 
 pub(crate) fn warning(share_state: &EpochState) -> Option<Warning> {
     let outdated = |problem| Warning::new(WarningKind::PaperOutdated, problem);
     match status(share_state) {
         Ok(paper) => paper.filter(|paper| paper.is_outdated).map(|PaperStatus { epoch, .. }| {
+            if has_other_members(share_state, epoch).is_ok_and(|has_others| !has_others) {
+                return outdated("The sheet of this member's paper share may lack a registered descriptor.".to_owned())
+                    .advise(" Print a new sheet with keyless-recover --paper, and run recordpapershare");
+            }
             outdated(format!(
                 "The members or the threshold have changed since this member's paper share of epoch {epoch}, and the old \
                  papers still spend."

@@ -92,12 +92,17 @@ impl UnpackedShare {
             }
             Protection::KeyFile => SealKey::load(&self.seal_key())?,
         };
-        self.store.unlock(&key).map_err(|error| match (error, key.protection()) {
+        self.prove_with(&key)
+    }
+
+    /// [`Self::prove`], with the key that seals the share.
+    pub fn prove_with(&self, key: &SealKey) -> Result<Identity, UnpackedError> {
+        self.store.unlock(key).map_err(|error| match (error, key.protection()) {
             (ShareStoreError::Seal(SealError::Refused), Protection::Passphrase(_)) => UnpackedError::WrongPassphrase,
             (other, _) => other.into(),
         })?;
         let identity = match ShareStore::owner(&self.db)? {
-            Some(_) => Identity::from_seed(*self.store.identity(&key)?),
+            Some(_) => Identity::from_seed(*self.store.identity(key)?),
             None => Identity::load_or_create(&self.dir.join(IDENTITY))?,
         };
         if identity.public_key() != self.member.0 {

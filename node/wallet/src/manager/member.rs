@@ -226,7 +226,7 @@ impl LocalMember {
         let previous = files.replaced_identity(&before.identity.peer_id());
         durable::replace(&previous, &[before.identity.seed().as_slice()])?;
         // What waited was requested and answered under the old identity.
-        files.waiting().into_iter().try_for_each(|path| journal::File(path).write(&[]))?;
+        files.waiting().into_iter().chain(files.plans()).try_for_each(|path| journal::File(path).write(&[]))?;
         durable::replace(&files.identity(), &[identity.seed().as_slice()])?;
         tracing::warn!(%peer, previous = %previous.display(), "a restored copy has replaced this node's identity");
         if let Some(cosigner) = before.cosigner.get() {

@@ -36,6 +36,8 @@ pub(crate) struct Verdict {
     pub check: BackupCheck,
     /// The backup is intact, but of an earlier epoch.
     pub is_outdated: bool,
+    /// The passphrase is missing or wrong.
+    pub needs_passphrase: bool,
 }
 
 /// Verifies backups.
@@ -90,8 +92,10 @@ impl BackupVerifier<'_> {
                     .err(),
             }
         };
-        let reason = ensure_same_chain(self.chain, &share.db).err().map(|cause| cause.to_string());
-        let reason = reason.or_else(|| share.prove(passphrase).err().map(|error| error.to_string()));
+        let other_chain = ensure_same_chain(self.chain, &share.db).err().map(|cause| cause.to_string());
+        let unproven = if other_chain.is_none() { share.prove(passphrase).err() } else { None };
+        let needs_passphrase = matches!(unproven, Some(UnpackedError::Locked | UnpackedError::WrongPassphrase));
+        let reason = other_chain.or(unproven.map(|error| error.to_string()));
         let outdated = if reason.is_none() { staleness().await } else { None };
         let (is_outdated, reason) = (outdated.is_some(), reason.or(outdated));
         if reason.is_none()
@@ -103,6 +107,7 @@ impl BackupVerifier<'_> {
         Ok(Verdict {
             check: BackupCheck { wallet: name, peerid, epoch: Some(u64::from(epoch.0)), reason },
             is_outdated,
+            needs_passphrase,
         })
     }
 
@@ -129,5 +134,6 @@ fn is_of_disk(error: &StoreError) -> bool {
 }
 
 fn invalid(error: &dyn std::fmt::Display) -> Verdict {
-    Verdict { check: BackupCheck { reason: Some(error.to_string()), ..BackupCheck::default() }, is_outdated: false }
+    let check = BackupCheck { reason: Some(error.to_string()), ..BackupCheck::default() };
+    Verdict { check, is_outdated: false, needs_passphrase: false }
 }

@@ -11,8 +11,8 @@ use std::path::Path;
 use keyless_durable as durable;
 
 use crate::node_files::{
-    ADDRESSES, AUDIT_PREFIX, BACKUP_DISK, FORMAT_FILE, IDENTITY, NodeFiles, NodeFilesError, ONION_KEY, SEAL_KEY,
-    WAITING_PREFIX, io_error, is_present, resolved,
+    ADDRESSES, AUDIT_PREFIX, BACKUP_DISK, BACKUP_SETTINGS, FORMAT_FILE, IDENTITY, NodeFiles, NodeFilesError, ONION_KEY,
+    SEAL_KEY, WAITING_PREFIX, io_error, is_present, resolved,
 };
 
 const KEYS: [&str; 3] = [SEAL_KEY, ONION_KEY, IDENTITY];
@@ -52,7 +52,15 @@ impl NodeFiles {
 
     /// Brings over everything but the keys in use.
     fn copy_records(&self) -> Result<(), NodeFilesError> {
-        for prefix in [FORMAT_FILE, ADDRESSES, BACKUP_DISK, AUDIT_PREFIX, WAITING_PREFIX, &format!("{IDENTITY}.")] {
+        for prefix in [
+            FORMAT_FILE,
+            ADDRESSES,
+            BACKUP_DISK,
+            BACKUP_SETTINGS,
+            AUDIT_PREFIX,
+            WAITING_PREFIX,
+            &format!("{IDENTITY}."),
+        ] {
             for name in file_names(&self.network_dir, prefix)? {
                 copy_if_missing(&name, &self.network_dir, &self.dir)?;
                 // A stale list could bring back a change that has ended.

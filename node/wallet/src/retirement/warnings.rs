@@ -15,7 +15,29 @@ const LEAST_COIN: Amount = Amount::from_sat(1_000);
 
 /// The most urgent first.
 pub(crate) fn of(ledger: &SharedLedger, keys: &Keys) -> Vec<Warning> {
-    departed(keys).into_iter().chain(has_coins(ledger, keys)).chain(elsewhere(keys)).collect()
+    let own = [departed(keys), unconfirmed(keys), has_coins(ledger, keys), descriptors_left(keys)];
+    own.into_iter().flatten().chain(elsewhere(keys)).collect()
+}
+
+fn unconfirmed(keys: &Keys) -> Option<Warning> {
+    let name = keys.successor_name().filter(|_| keys.share_state.retirement().successor().is_none())?;
+    let message = format!(
+        "This member retired the wallet for \"{name}\" after its backup was made. It hands out no addresses, and treats a move \
+         as an ordinary payment."
+    );
+    Some(Warning::new(WarningKind::RetirementUnconfirmed, message).advise(" Confirm or undo that with retirewallet."))
+}
+
+/// The wallet does not see those coins, so the warning lasts as long as the registration.
+pub(super) fn descriptors_left(keys: &Keys) -> Option<Warning> {
+    keys.successor_name()?;
+    let count = keys.share_state.enforcer().descriptor_texts().len();
+    let message = format!(
+        "This retired wallet's key is still in {count} registered multisig descriptor{}, whose coins no move takes along. Pay \
+         them to a new multisig with the successor's key, and then take the old descriptor out of the policy.",
+        if count == 1 { "" } else { "s" }
+    );
+    (count > 0).then(|| Warning::new(WarningKind::RetiredHasDescriptors, message))
 }
 
 /// It outlasts the coins, because the wallet's addresses can still be paid.
@@ -51,7 +73,7 @@ fn has_coins(ledger: &SharedLedger, keys: &Keys) -> Option<Warning> {
 
 /// The other members that have retired the wallet, unless this one has for the same successor.
 fn elsewhere(Keys { quorum, share_state }: &Keys) -> Vec<Warning> {
-    let own = share_state.retirement().successor().map(|successor| successor.wallet);
+    let own = share_state.retirement().retired_for();
     let reported = reports::<RetiredFor>(share_state.facts());
     let warnings = share_state.others().filter_map(|member| {
         let successor = reported.get(&member).map(|report| report.successor).filter(|wallet| Some(*wallet) != own)?;
@@ -60,11 +82,10 @@ fn elsewhere(Keys { quorum, share_state }: &Keys) -> Vec<Warning> {
             None => "a wallet of which this node holds no share".to_owned(),
         };
         let member = peer_name(&member);
-        let message = format!(
-            "The operator of {member} has retired this wallet for {name}, so its policy will not limit payments to that \
-             wallet."
-        );
-        let mut warning = Warning::new(WarningKind::RetiredElsewhere, message).advise(
+        let predicate =
+            format!("has retired this wallet for {name}, so its policy will not limit payments to that wallet");
+        let message = format!("The operator of {member} {predicate}.");
+        let mut warning = Warning::new(WarningKind::RetiredElsewhere, message).stating(&member, &predicate).advise(
             " If you agree with the move, run retirewallet. If that operator did not intend it, run freezewallet.",
         );
         (warning.members, warning.reported_by) = (vec![member.clone()], Some(member));

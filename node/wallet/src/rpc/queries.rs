@@ -7,8 +7,9 @@ use bitcoin::hex::FromHex;
 use keyless_api::approvals::{NoteShown, ObstacleOf};
 use keyless_api::books::FallbackSpends;
 use keyless_api::payments::{FixedFeeRate, SetFixedFeeRate, ShareNotes, UnconfirmedSpends};
-use keyless_api::quorum::{LacksPredecessor, Relative, Relatives};
+use keyless_api::quorum::{LacksPredecessor, Relative, Relatives, SupersededBy};
 use keyless_api::scans::{AcceptGap, AwaitCoins, CursorLimit, LockTimeHeight};
+use keyless_api::shares::CurrentBackupFile;
 use keyless_cosigner::protocol::requests::{handover, row_notes};
 use keyless_cosigner::wire::course::RowNotes;
 use keyless_rpc::error::{RpcError, explain};
@@ -49,6 +50,9 @@ pub(super) async fn answer(wallet: &LoadedWallet, node: &NodeServices, asked: &m
     };
     asked.on(share_notes).await;
 
+    let backup_file = || wallet.automatic_backup.current_file().map(|file| file.display().to_string());
+    asked.on(async |CurrentBackupFile| Ok(backup_file())).await;
+
     let fixed_rate = wallet.payments.fixed_rate();
     asked.on(async |FixedFeeRate| Ok(Amount::from_sat(fixed_rate.get().unwrap_or_default().0))).await;
     let set_fixed_rate = async |SetFixedFeeRate { per_kvb }| {
@@ -70,6 +74,9 @@ pub(super) async fn answer(wallet: &LoadedWallet, node: &NodeServices, asked: &m
         Ok(found.map(|other| Relative { name: other.name, is_predecessor: other.is_predecessor }).collect())
     };
     asked.on(relatives).await;
+    let superseded_by =
+        async |SupersededBy| Ok(wallet.keys().and_then(|keys| node.lineage.superseded_by(&keys)).map(|last| last.name));
+    asked.on(superseded_by).await;
     let lacks_predecessor = async |LacksPredecessor| {
         let lacks = wallet.keys().map(|keys| {
             let held = Vec::from_iter(node.lineage.relatives(&keys).iter().map(|other| other.share_state.wallet()));

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bitcoin::hex::FromHex;
 use bitcoin::{Network, ScriptBuf};
+use keyless_api::shares::BackupSettings;
 use keyless_cosigner::peer_name;
 use keyless_cosigner::protocol::reshare::{change, remote};
 use keyless_cosigner::schema::approval::Answer;
@@ -16,7 +17,7 @@ use keyless_cosigner::wire::PROTOCOL_VERSION;
 use keyless_cosigner::wire::course::Ending;
 use keyless_p2p::cosigners::{Carrier, SetupCode, fingerprint, public_key_of};
 use keyless_rpc::error::{Reason, RpcError, code};
-use keyless_rpc::wallet::backend::{ApprovalRequest, RemoteWallet, Retired, ShareChange, Warning};
+use keyless_rpc::wallet::backend::{ApprovalRequest, Asked, RemoteWallet, Retired, ShareChange, Warning};
 use keyless_rpc::wallet::backend::{
     BackupCheck, Cosigner, CosignerInfo, CosignerLink, CreateWallet, DecodedSetupCode, Loaded as LoadOutcome,
     MemberLabel, Migrated, PendingApproval, Redealt, RestoreWallet, Result, SetupRequest, SetupState, SigningSession,
@@ -26,6 +27,7 @@ use tss_wallet::SessionId;
 use tss_wallet::keys::fallback::FallbackTerms;
 use zeroize::Zeroizing;
 
+use crate::backup::target;
 use crate::manager::allowlist::AllowlistError;
 use crate::manager::repair::RepairError;
 use crate::manager::{WalletManager, core_files};
@@ -33,11 +35,11 @@ use crate::quorum::{Keys, Quorum};
 use crate::retirement::{self, Destination, RetirementError};
 use crate::rpc::errors::reason_of_ending;
 use crate::rpc::handle::Handle;
-use crate::rpc::{blocking, changes, views};
+use crate::rpc::{blocking, changes, share_queries, views};
 use crate::{freeze, membership, warnings};
 
 /// Runs work on the manager that may block, and converts its error.
-async fn run<T: Send + 'static, E: Into<RpcError>>(
+pub(super) async fn run<T: Send + 'static, E: Into<RpcError>>(
     manager: &WalletManager,
     work: impl AsyncFnOnce(&WalletManager) -> std::result::Result<T, E> + Send + 'static,
 ) -> Result<T> {
@@ -46,7 +48,7 @@ async fn run<T: Send + 'static, E: Into<RpcError>>(
 }
 
 /// The share of a wallet, loaded or not.
-fn share_of(manager: &WalletManager, name: &str) -> Result<Keys> {
+pub(super) fn share_of(manager: &WalletManager, name: &str) -> Result<Keys> {
     if let Some(wallet) = manager.loaded(name) {
         return Ok(wallet.quorum.signing_keys()?);
     }
@@ -251,7 +253,8 @@ impl Wallets for WalletManager {
         let (file, passphrase) = (file.to_owned(), passphrase.map(str::to_owned));
         let verdict =
             run(self, async move |this| this.backup_verifier().verify(&file, passphrase.as_deref()).await).await?;
-        Ok((verdict.check, verdict.is_outdated.then_some(Reason::ShareOutdated)))
+        let cause = verdict.is_outdated.then_some(Reason::ShareOutdated);
+        Ok((verdict.check, cause.or(verdict.needs_passphrase.then_some(Reason::PassphraseNeeded))))
     }
 
     async fn delete_share(&self, name: &str, force: bool) -> Result<(Option<PathBuf>, Vec<String>)> {
@@ -282,6 +285,10 @@ impl Wallets for WalletManager {
 
     fn setup_state(&self) -> SetupState {
         SetupState { code: self.setup().code().to_string(), listening: self.member.network().is_some() }
+    }
+
+    fn backup_settings(&self) -> Option<BackupSettings> {
+        Some(target::settings(&self.node.options))
     }
 
     async fn set_up_cosigner(&self, request: SetupRequest) -> Result<()> {
@@ -315,6 +322,10 @@ impl Wallets for WalletManager {
 
     fn describe_members(&self, text: &str) -> String {
         self.node.options.setup.names.describe(text)
+    }
+
+    async fn answer(&self, asked: &mut Asked) {
+        share_queries::answer(self, asked).await;
     }
 
     async fn remove_cosigner(&self, peerid: &str) -> Result<(String, Vec<String>)> {

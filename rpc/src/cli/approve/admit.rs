@@ -1,39 +1,101 @@
 //! `-approve <setup code>`: admits a new machine as the replacement of a lost member, or as a further member.
 
+use keyless_api::all_wallets::{Replacement, the_wallets};
 use keyless_api::approvals::Request;
 use keyless_api::members::SetupCode;
+use keyless_api::shares::Admission;
 
 use super::{Answer, answer, locked_wallets};
 use crate::cli::members::{Members, with_fingerprint};
 use crate::cli::node::{Node, POLL, decode};
-use crate::cli::terminal::{StatusLine, choose, say};
-use crate::cli::{CliError, passphrase};
+use crate::cli::terminal::{StatusLine, choose, confirm, say};
+use crate::cli::{CliError, all_wallets, passphrase};
 use crate::json::Value;
-use crate::recovery_line::Recovery;
 
-/// Lets the machine connect, waits for the request that makes it a member, and asks about that. Returns whether the
-/// node took the answer.
+/// Returns whether the node took the answer.
 pub fn run(node: &Node<'_>, code: &str) -> Result<bool, CliError> {
     let newcomer: SetupCode = decode("decodesetupcode", &node.call("decodesetupcode", Value::arr([code]))?)?;
-    let peer_id = newcomer.peerid.as_str();
     let members = Members::load(node)?;
-    let recovery = recovery(node, &members, &newcomer)?;
-    for wallet in locked_wallets(node)? {
-        passphrase::unlock(&wallet)?;
+    let machine = with_fingerprint(newcomer.name.as_deref(), &newcomer.peerid, &newcomer.fingerprint);
+    say(&format!("The new machine is {machine}."));
+    match leaver(node, &members, &newcomer)? {
+        Some(lost) => replace(node, &members, &lost, Value::arr([lost.as_str(), code, &newcomer.fingerprint])),
+        None => add(node, &members, code, &newcomer.peerid),
     }
+}
+
+/// The member whose place the newcomer takes: one that is offline or suspended, preferably of the same name.
+fn leaver(node: &Node<'_>, members: &Members, newcomer: &SetupCode) -> Result<Option<String>, CliError> {
+    let mut away = Vec::new();
+    for (wallet, quorum) in node.quorum_wallets()? {
+        let is_chosen = node.wallet.is_none() || node.wallet == wallet.wallet;
+        if is_chosen && quorum.members.iter().all(|member| member.peerid != newcomer.peerid) {
+            // A stolen machine may still be online, but then it is suspended.
+            away.extend(
+                quorum.members.into_iter().filter(|member| !member.is_self && (!member.online || member.suspended)),
+            );
+        }
+    }
+    away.sort_by(|one, other| one.peerid.cmp(&other.peerid));
+    away.dedup_by(|one, other| one.peerid == other.peerid);
+    let name = newcomer.name.as_deref().map(str::to_lowercase);
+    let namesake = away.iter().find(|member| name.is_some() && member.name.as_deref().map(str::to_lowercase) == name);
+    if namesake.is_some() || away.is_empty() {
+        return Ok(namesake.map(|member| member.peerid.clone()));
+    }
+    let mut places =
+        Vec::from_iter(away.into_iter().map(|member| (members.short(&member.peerid), Some(member.peerid))));
+    places.push(("Nobody's: it is a further member.".to_owned(), None));
+    Ok(choose("Whose place does the new machine take?", &places)?.clone())
+}
+
+fn say_line(members: &Members, line: &str) {
+    say("Send this line to its operator, to paste into -setup:");
+    for text in ["", &format!("  {line}"), "", &format!("You are {}.", members.full(&members.own.peerid))] {
+        say(text);
+    }
+}
+
+/// Approves the replacement in all wallets, or in that of `-rpcwallet`.
+fn replace(node: &Node<'_>, members: &Members, lost: &str, params: Value) -> Result<bool, CliError> {
+    let wallets = match &node.wallet {
+        Some(only) => vec![only.clone()],
+        None => node.remaining(Value::arr(["replace", lost]))?.into_iter().flat_map(|row| row.wallets).collect(),
+    };
+    if wallets.is_empty() {
+        return Err(CliError::other("The node names no wallet for this replacement. Choose one with -rpcwallet."));
+    }
+    say(&format!("It takes the place of {} in {}.", members.full(lost), the_wallets(&wallets)));
+    say("This node stops working with that member. First compare the new machine's fingerprint in person or by voice.");
+    if !confirm("Approve the replacement?")? {
+        say("Nothing was changed.");
+        return Ok(true);
+    }
+    let mut locked = locked_wallets(node)?;
+    locked.retain(|locked| locked.wallet.as_ref().is_some_and(|name| wallets.contains(name)));
+    passphrase::unlock_all(&locked)?;
+    let (line, fingerprint, is_complete) = if node.wallet.is_some() {
+        let Some(approved) = node.submit_own::<Admission>("replacemember", params)? else { return Ok(false) };
+        (approved.line, approved.wallet_fingerprint, true)
+    } else {
+        let Some(approved) = node.submit_own::<Replacement>("replaceinallwallets", params)? else { return Ok(false) };
+        all_wallets::say_remaining(&approved.progress);
+        (approved.line, approved.fingerprint, approved.progress.complete)
+    };
+    say_line(members, &line);
+    say(&format!("The line has the fingerprint {fingerprint}. Read both fingerprints to its operator."));
+    say("The approval lasts a day. If the change would leave out an absent member, -approve asks about that too.");
+    say(&format!("The change outdates all backups. Afterwards, make new ones with: {}", node.command("-setup")));
+    Ok(is_complete)
+}
+
+/// Lets the machine connect, waits for the request that makes it a member, and asks about that.
+fn add(node: &Node<'_>, members: &Members, code: &str, peer_id: &str) -> Result<bool, CliError> {
+    passphrase::unlock_all(&locked_wallets(node)?)?;
     // A machine that replaces a lost one may have that member's name.
     node.call("addcosigner", vec![code.into(), Value::from(true)].into())?;
-    let machine = with_fingerprint(newcomer.name.as_deref(), peer_id, &newcomer.fingerprint);
-    say(&format!("The new machine is {machine}. It may now connect."));
-    say("Send this line to its operator, to paste into -setup:");
-    let own_code = &members.own.setupcode;
-    let line = recovery.as_ref().map_or_else(|| own_code.to_owned(), |recovery| recovery.line(own_code));
-    for line in ["", &format!("  {line}"), "", &format!("You are {}.", members.full(&members.own.peerid))] {
-        say(line);
-    }
-    if let Some(recovery) = &recovery {
-        say(&format!("Wallet \"{}\" has the fingerprint {}.", recovery.wallet, recovery.fingerprint));
-    }
+    say("It may now connect.");
+    say_line(members, &members.own.setupcode);
     say("Compare the fingerprints in person or by voice.");
 
     let answer = answer(node, &wait_for_request(node, peer_id)?)?;
@@ -43,41 +105,13 @@ pub fn run(node: &Node<'_>, code: &str) -> Result<bool, CliError> {
         }
         Answer::Approved => {
             say("The change goes on by itself once the other operators have approved. It outdates all backups.");
-            say(&format!("Afterwards, make a new backup with: {}", node.command("-setup")));
+            if node.own()?.backups.is_none_or(|settings| settings.key_fingerprint.is_none()) {
+                say(&format!("Afterwards, make a new backup with: {}", node.command("-setup")));
+            }
         }
         _ => {}
     }
     Ok(answer != Answer::Failed)
-}
-
-/// The place that the newcomer can take: that of an offline member, preferably one of the same name.
-fn recovery(node: &Node<'_>, members: &Members, newcomer: &SetupCode) -> Result<Option<Recovery>, CliError> {
-    let name = newcomer.name.as_deref().map(str::to_lowercase);
-    let (mut offline, mut namesakes) = (Vec::new(), Vec::new());
-    for (wallet, quorum) in node.quorum_wallets()? {
-        if node.wallet.is_some() && node.wallet != wallet.wallet {
-            continue;
-        }
-        if quorum.members.iter().any(|member| member.peerid == newcomer.peerid) {
-            continue;
-        }
-        // A stolen machine may still be online, but then it is suspended.
-        for member in quorum.members.iter().filter(|member| !member.online || member.suspended) {
-            let recovery = Recovery {
-                wallet: quorum.wallet.clone(),
-                fingerprint: quorum.fingerprint.clone(),
-                lost: member.peerid.clone(),
-            };
-            let entry = (format!("{} in wallet \"{}\"", members.short(&recovery.lost), recovery.wallet), recovery);
-            let is_namesake = name.is_some() && member.name.as_deref().map(str::to_lowercase) == name;
-            if is_namesake { &mut namesakes } else { &mut offline }.push(entry);
-        }
-    }
-    let mut places = if namesakes.is_empty() { offline } else { namesakes };
-    if places.len() < 2 {
-        return Ok(places.pop().map(|(_, recovery)| recovery));
-    }
-    Ok(Some(choose("Whose place does the new machine take?", &places)?.clone()))
 }
 
 fn wait_for_request(node: &Node<'_>, peer_id: &str) -> Result<Request, CliError> {

@@ -1,7 +1,9 @@
 //! The state of one wallet's quorum as text.
 
 use keyless_api::members::Cosigner;
-use keyless_api::quorum::{BackupState, HealthState, Member, MemberState, QuorumInfo, Session};
+use keyless_api::quorum::{
+    BackupState, HealthState, Member, MemberState, QuorumInfo, RelatedWallet, Relation, Session,
+};
 
 use super::advice;
 use super::view::View;
@@ -38,9 +40,10 @@ impl View<'_> {
         lines.extend(self.sync.clone());
         lines.extend(advice::who_is_behind(self));
         lines.extend(self.missing_link_lines());
+        lines.extend(self.quorum.relatives.iter().map(relative_line));
         lines.extend(self.quorum.backup.as_ref().and_then(backup_line));
         lines.extend(advice::taproot_only_members(self));
-        lines.extend(self.quorum.warnings.iter().map(|warning| format!("Warning: {warning}")));
+        lines.extend(self.warnings().iter().map(|warning| format!("Warning: {warning}")));
         if let Some(checklist) = self.checklist.filter(|checklist| !checklist.is_done() && !self.quorum.removed) {
             lines.push("Checklist:".to_owned());
             lines.extend(checklist.lines());
@@ -55,6 +58,14 @@ impl View<'_> {
             lines.push(format!("Rescan: {:.1} % after {seconds} s", progress * 100.0));
         }
         lines
+    }
+
+    /// A node without joint summaries may also lack the warnings' details.
+    fn warnings(&self) -> Vec<String> {
+        if self.quorum.warning_details.iter().all(|warning| warning.joint_summary.is_none()) {
+            return self.quorum.warnings.clone();
+        }
+        self.quorum.distinct_warnings().into_iter().map(|warning| warning.message).collect()
     }
 
     fn verdict(&self) -> String {
@@ -134,6 +145,11 @@ impl View<'_> {
         line.extend(session.obstacle.iter().map(|obstacle| format!(". {}", obstacle.message)));
         line
     }
+}
+
+fn relative_line(relative: &RelatedWallet) -> String {
+    let relation = if relative.relation == Relation::Predecessor { "Predecessor" } else { "Successor" };
+    format!("{relation}: {}{}", relative.wallet, if relative.loaded { "" } else { " (not loaded)" })
 }
 
 /// `None` for a node that does not report backups: one that does calls a missing backup outdated.

@@ -275,3 +275,26 @@ fn a_step_that_is_taken_or_given_elsewhere_is_left_out() {
     let expected = ["  Lift it: cli unfreezewallet", "  Change it", "  Finish the checklist: cli -setup"];
     assert_eq!(next_steps(quorum, Some(checklist)), expected);
 }
+
+#[test]
+fn the_other_wallets_of_the_treasury_are_named() {
+    let quorum = read(
+        r#"{"relatives":[{"wallet":"old","relation":"predecessor"},{"wallet":"new","relation":"successor","loaded":true}]}"#,
+    )
+    .unwrap();
+    let text = shown(&view(&quorum, &Members::default()));
+    assert!(text.contains("\nPredecessor: old (not loaded)\nSuccessor: new\n"), "{text}");
+}
+
+#[test]
+fn equal_warnings_of_several_members_take_one_line() {
+    let quorum = read(
+        r#"{"warnings":["A is frozen.","No backup.","B is frozen."],"warning_details":[
+            {"message":"A is frozen.","joint_summary":"Both are frozen."},{"message":"No backup."},
+            {"message":"B is frozen.","joint_summary":"Both are frozen."}]}"#,
+    )
+    .unwrap();
+    let text = shown(&view(&quorum, &Members::default()));
+    let warnings = Vec::from_iter(text.lines().filter_map(|line| line.strip_prefix("Warning: ")));
+    assert_eq!(warnings, ["Both are frozen.", "No backup."]);
+}

@@ -9,7 +9,7 @@ use crate::cli::node::{Node, POLL};
 use crate::cli::terminal::{StatusLine, ask, confirm, heading, say};
 use crate::cli::words::has_setup_code;
 use crate::json::Value;
-use crate::recovery_line::Recovery;
+use crate::recovery_line;
 
 /// What the other operators need from this one.
 #[derive(Clone, Copy)]
@@ -23,6 +23,11 @@ pub enum Offer {
 
 /// Gives this node a name and opens its co-signer port, unless it has both.
 pub fn introduce(node: &Node<'_>) -> Result<(), CliError> {
+    introduce_as(node, None)
+}
+
+/// [`introduce`], with the name that the member had before.
+pub fn introduce_as(node: &Node<'_>, mut former_name: Option<&str>) -> Result<(), CliError> {
     let own = node.own()?;
     let (has_name, is_listening) = (own.name.is_some(), own.listening);
     if has_name && is_listening {
@@ -30,7 +35,11 @@ pub fn introduce(node: &Node<'_>) -> Result<(), CliError> {
     }
     heading("This member");
     loop {
-        let name = if has_name { String::new() } else { ask("Name that the others will see, such as alice")? };
+        let name = match former_name.take() {
+            _ if has_name => String::new(),
+            Some(name) => name.to_owned(),
+            None => ask("Name that the others will see, such as alice")?,
+        };
         if !has_name && name.is_empty() {
             continue;
         }
@@ -46,9 +55,9 @@ pub fn introduce(node: &Node<'_>) -> Result<(), CliError> {
 }
 
 /// Shows this node's code, and adds the others' codes once their fingerprints are confirmed. Returns the
-/// recoveries that came with them.
-pub fn exchange(node: &Node<'_>, offer: Offer) -> Result<Vec<Recovery>, CliError> {
-    let mut recoveries = Vec::new();
+/// pasted lines that offer this node a place.
+pub fn exchange(node: &Node<'_>, offer: Offer) -> Result<Vec<String>, CliError> {
+    let mut offers = Vec::new();
     heading("Exchange setup codes");
     let members = Members::load(node)?;
     show_own(node, &members.own, offer);
@@ -60,15 +69,17 @@ pub fn exchange(node: &Node<'_>, offer: Offer) -> Result<Vec<Recovery>, CliError
         let earlier = std::mem::take(&mut start);
         if !line.is_empty() {
             let pasted = if has_setup_code(&line) { line } else { earlier + line.trim_start_matches(['>', ' ']) };
-            let (code, recovery) = Recovery::split(&pasted);
-            let member = if recovery.is_none() && pasted.contains('/') {
-                say("Error: The line ends early. It has four parts, with / between them.");
+            let (code, places) = recovery_line::split(&pasted);
+            let member = if places.is_empty() && pasted.contains('/') {
+                say("Error: The line ends early. It has at least four parts, with / between them.");
                 None
             } else {
                 node.submit_own("decodesetupcode", Value::arr([code]))?
             };
             match member {
-                Some(member) if add(node, code, &member, offer)? => recoveries.extend(recovery),
+                Some(member) if add(node, code, &member, offer)? => {
+                    offers.extend((!places.is_empty()).then_some(pasted))
+                }
                 None if has_setup_code(&pasted) => {
                     say("If the code goes on in another line, paste that line.");
                     start = pasted;
@@ -78,7 +89,7 @@ pub fn exchange(node: &Node<'_>, offer: Offer) -> Result<Vec<Recovery>, CliError
         } else if node.read::<Vec<Cosigner>>("enumeratecosigners")?.is_empty() {
             say("Add at least one other member first.");
         } else {
-            return Ok(recoveries);
+            return Ok(offers);
         }
     }
 }

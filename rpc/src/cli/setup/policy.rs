@@ -34,6 +34,7 @@ pub fn choose_template(wallet: &Node<'_>, is_regtest: bool) -> Result<(), CliErr
         ("Read a policy from a file.", Template::File),
         (unchanged, Template::Unchanged),
     ];
+    say("The first three also ask you about every proof and signed message.");
     let has_fallback = wallet.quorum()?.fallback.is_some();
     let with_rules = |rules| Ok::<_, CliError>(with_rules([renewals(has_fallback)?, rules].concat(), is_regtest));
     loop {
@@ -71,9 +72,10 @@ fn rule(name: &str, action: &str) -> Value {
     Value::obj().with("name", name).with("action", action)
 }
 
-/// A template's policy. Outside regtest, it keeps each generated key to its own signature scheme.
+/// A template's policy. Outside regtest, it keeps each generated key to its own signature scheme. A proof matches only the last
+/// rule, which asks.
 fn with_rules(rules: Vec<Value>, is_regtest: bool) -> Value {
-    Value::obj().with_opt("cross_scheme", (!is_regtest).then_some(false)).with("rules", rules)
+    Value::obj().with_opt("cross_scheme", (!is_regtest).then_some(false)).with("messages", true).with("rules", rules)
 }
 
 /// BTC with a decimal point or comma. The error is what to tell the operator.

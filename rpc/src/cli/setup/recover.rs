@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use keyless_api::all_wallets::{Progress, State, the_wallets};
 use keyless_api::quorum::Session;
 use keyless_api::shares::{RemoteWallet, Repaired};
 
@@ -9,18 +10,24 @@ use super::{codes, member_wallets};
 use crate::cli::members::Members;
 use crate::cli::node::{Node, POLL, decode, say_warnings};
 use crate::cli::terminal::{StatusLine, ask, choose, confirm, heading, say};
-use crate::cli::{CliError, approve, progress};
+use crate::cli::{CliError, all_wallets, approve, progress};
 use crate::json::Value;
-use crate::recovery_line::Recovery;
+use crate::recovery_line::{self, Recovery};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
+const NOT_REQUESTED: &str = "No share was requested. Check the pasted lines with the other operators.";
 
-/// Finds the wallet and has the other members deal this node a share. Returns the wallet's name.
-pub fn repair(node: &Node<'_>) -> Result<String, CliError> {
+/// Has the other members deal this node a share of each wallet that they offer, or of one that it has lost.
+pub fn repair(node: &Node<'_>) -> Result<(), CliError> {
     loop {
         let mut places = own_places(node)?;
         if places.is_empty() {
-            places = codes::exchange(node, codes::Offer::ApproveCommand)?;
+            let lines = codes::exchange(node, codes::Offer::ApproveCommand)?;
+            let node_covers_all = !node.remaining(Value::arr(["recover"]))?.is_empty();
+            if !lines.is_empty() && node.options.wallet().is_none() && node_covers_all {
+                return take_places(node, &lines);
+            }
+            places = lines.iter().flat_map(|line| recovery_line::split(line).1).collect();
             wait_for_helpers(node)?;
             places.extend(own_places(node)?);
         }
@@ -32,7 +39,7 @@ pub fn repair(node: &Node<'_>) -> Result<String, CliError> {
         };
         say(&format!("Wallet \"{wallet}\" has the fingerprint {fingerprint}. The other operators see it in -quorum."));
         if !confirm("Do they see the same wallet fingerprint?")? {
-            return Err(CliError::other("No share was requested. Check the pasted lines with the other operators."));
+            return Err(CliError::other(NOT_REQUESTED));
         }
         if request_share(node, &wallet, Value::arr([&wallet, &lost, &fingerprint]))? {
             return wait_for_wallet(node, &wallet);
@@ -41,15 +48,73 @@ pub fn repair(node: &Node<'_>) -> Result<String, CliError> {
     }
 }
 
-/// Follows a repair or a creation that an earlier run requested, if there is one.
-pub fn resume(node: &Node<'_>) -> Result<Option<String>, CliError> {
-    let Some(change) = node.sessions()?.into_iter().find(is_waiting_change) else { return Ok(None) };
+/// Has the other members deal new shares of these wallets, as far as they report this node as a member.
+pub fn repair_known(node: &Node<'_>, names: &[String]) -> Result<(), CliError> {
+    let places = own_places(node)?;
+    for name in names {
+        let Some(Recovery { wallet, fingerprint, lost }) = places.iter().find(|place| place.wallet == *name) else {
+            say(&format!("Wallet \"{name}\" is not restored, and no connected member reports it."));
+            continue;
+        };
+        heading(&format!("Repair the share of wallet \"{name}\""));
+        say(&format!("Wallet \"{wallet}\" has the fingerprint {fingerprint}. The other operators see it in -quorum."));
+        if confirm("Do they see the same wallet fingerprint?")?
+            && request_share(node, wallet, Value::arr([wallet, lost, fingerprint]))?
+        {
+            wait_for_wallet(node, wallet)?;
+        }
+    }
+    Ok(())
+}
+
+/// Takes the places that the lines offer. Members of different wallets send lines with different fingerprints.
+fn take_places(node: &Node<'_>, lines: &[String]) -> Result<(), CliError> {
+    heading("Recover the share");
+    let mut offers = Vec::from_iter(lines.iter().map(|line| recovery_line::split(line).1));
+    offers.sort_by_key(|places| std::cmp::Reverse(places.len()));
+    let mut confirmed: Vec<&Recovery> = Vec::new();
+    for places in &offers {
+        if places.iter().all(|place| confirmed.contains(&place)) {
+            continue;
+        }
+        let wallets = the_wallets(&Vec::from_iter(places.iter().map(|place| place.wallet.clone())));
+        let fingerprint = recovery_line::fingerprint(places);
+        say(&format!(
+            "The line for {wallets} has the fingerprint {fingerprint}. -approve shows it to the other operators."
+        ));
+        if !confirm("Do they see the same wallet fingerprint?")? {
+            return Err(CliError::other(NOT_REQUESTED));
+        }
+        confirmed.extend(places);
+        request_places(node, vec![Value::arr(lines), fingerprint.into()].into())?;
+    }
+    Ok(())
+}
+
+/// Calls `recoverallwallets`, and waits for the approvals that it needs and for the wallets to load.
+pub fn request_places(node: &Node<'_>, params: Value) -> Result<(), CliError> {
+    let result = progress::beside(node, "recoverallwallets", || node.call("recoverallwallets", params))?;
+    let recovered: Progress = decode("recoverallwallets", &result)?;
+    say_warnings(&recovered.warnings);
+    all_wallets::say_remaining(&recovered);
+    for row in &recovered.wallets {
+        let message = row.message.as_deref().unwrap_or_default();
+        if row.state == State::Done || (row.state == State::Waiting && follow_refusal(node, &row.wallet, message)?) {
+            wait_for_wallet(node, &row.wallet)?;
+        }
+    }
+    Ok(())
+}
+
+/// Follows a repair or a creation that an earlier run requested. Returns whether that has brought a share.
+pub fn resume(node: &Node<'_>) -> Result<bool, CliError> {
+    let Some(change) = node.sessions()?.into_iter().find(is_waiting_change) else { return Ok(false) };
     let name = change.wallet.as_deref().unwrap_or_default();
     if node.options.wallet().is_some_and(|wanted| wanted != name) {
-        return Ok(None);
+        return Ok(false);
     }
     heading("Wait for the share");
-    if follow(node, &change)? { wait_for_wallet(node, name).map(Some) } else { Ok(None) }
+    if follow(node, &change)? { wait_for_wallet(node, name).map(|()| true) } else { Ok(false) }
 }
 
 /// Replaces the stale share of a loaded wallet.
@@ -78,7 +143,7 @@ fn own_places(node: &Node<'_>) -> Result<Vec<Recovery>, CliError> {
 }
 
 /// Gives the co-signers time to connect. A repair leaves out those that do not, and says so if they are needed.
-fn wait_for_helpers(node: &Node<'_>) -> Result<(), CliError> {
+pub fn wait_for_helpers(node: &Node<'_>) -> Result<(), CliError> {
     let (started, mut status) = (Instant::now(), StatusLine::default());
     while started.elapsed() < CONNECT_TIMEOUT
         && let Some(line) = codes::awaited_link(&Members::load(node)?)
@@ -151,12 +216,12 @@ fn follow(node: &Node<'_>, change: &Session) -> Result<bool, CliError> {
     }
 }
 
-fn wait_for_wallet(node: &Node<'_>, name: &str) -> Result<String, CliError> {
-    say("This member has a new share. Any backups that the other members have are now outdated.");
+fn wait_for_wallet(node: &Node<'_>, name: &str) -> Result<(), CliError> {
+    say(&format!("This member has a new share of \"{name}\". The other members' backups of it are now outdated."));
     let mut status = StatusLine::default();
     while !member_wallets(node)?.iter().any(|loaded| loaded == name) {
         status.show("Scanning the chain for the wallet's transactions. debug.log has the details.");
         std::thread::sleep(POLL);
     }
-    Ok(name.to_owned())
+    Ok(())
 }

@@ -7,7 +7,7 @@ use std::any::Any;
 
 use keyless_api::Query;
 
-use super::WalletHandle;
+use super::{WalletHandle, Wallets};
 use crate::error::{Explained, Reason, RpcError};
 
 /// One query on its way to a wallet. It is no interface for other programs.
@@ -18,6 +18,17 @@ pub struct Asked {
 }
 
 impl Asked {
+    fn new(query: impl Query) -> Self {
+        Self { query: Some(Box::new(query)), reply: None }
+    }
+
+    fn into_reply<Q: Query>(self) -> Result<Q::Reply, Explained> {
+        let reply = self.reply.transpose()?.and_then(|reply| reply.downcast().ok()).map(|reply| *reply);
+        reply.ok_or_else(|| {
+            Explained::new(RpcError::wallet("Error: this wallet does not support that"), Reason::Unsupported)
+        })
+    }
+
     /// Answers the query, if it is of this type.
     pub async fn on<Q: Query, F>(&mut self, answer: impl FnOnce(Q) -> F)
     where
@@ -31,10 +42,14 @@ impl Asked {
 }
 
 pub(crate) async fn ask<Q: Query>(wallet: &dyn WalletHandle, query: Q) -> Result<Q::Reply, Explained> {
-    let mut asked = Asked { query: Some(Box::new(query)), reply: None };
+    let mut asked = Asked::new(query);
     wallet.answer(&mut asked).await;
-    let reply = asked.reply.transpose()?.and_then(|reply| reply.downcast().ok()).map(|reply| *reply);
-    reply.ok_or_else(|| {
-        Explained::new(RpcError::wallet("Error: this wallet does not support that"), Reason::Unsupported)
-    })
+    asked.into_reply::<Q>()
+}
+
+/// The same for a query that needs no loaded wallet.
+pub(crate) async fn ask_node<Q: Query>(node: &dyn Wallets, query: Q) -> Result<Q::Reply, Explained> {
+    let mut asked = Asked::new(query);
+    node.answer(&mut asked).await;
+    asked.into_reply::<Q>()
 }

@@ -3,6 +3,8 @@
 //! To add a warning, add a row at the end of the table, and raise it in `node/wallet`. The help, the metrics, the
 //! webhooks, `keyless-cli` and the console follow.
 
+use std::collections::BTreeSet;
+
 use keyless_api::quorum::{self as shown, Severity};
 
 use crate::json::Value;
@@ -148,6 +150,24 @@ warnings! {
         => "Check the policy, then confirm or correct it" ["setsigningpolicy", "<file>"];
     LimitNear = "limit_near", Warning:
         "A member is near a limit on its addresses, labels or notes.";
+    BackupSuperseded = "backup_superseded", Warning:
+        "The backup directory holds superseded backups that this member's passphrase opens."
+        => "Destroy those files once enough members have a current backup" [];
+    BackupKeyChanged = "backup_key_changed", Warning:
+        "A member's recovery key has changed."
+        => "Ask that member's operator whether they intended the change" [];
+    DescriptorUnsignable = "descriptor_unsignable", Warning:
+        "The quorum cannot sign for all of a descriptor that this member's policy registers."
+        => "Move its coins, and take it out of the policy" ["setsigningpolicy", "<file>"];
+    DescriptorUnregistered = "descriptor_unregistered", Warning:
+        "Another member's policy registers a descriptor that this member's lacks."
+        => "If you agree, register the descriptor here too" ["setsigningpolicy", "<file>"];
+    RetiredHasDescriptors = "retired_has_descriptors", Warning:
+        "The wallet is retired on this member, and its key is still in a registered descriptor."
+        => "Move that descriptor's coins, and take it out of the policy" ["setsigningpolicy", "<file>"];
+    RetirementUnconfirmed = "retirement_unconfirmed", Warning:
+        "This member retired the wallet after its backup was made."
+        => "Confirm the retirement" ["retirewallet", "<successor>"];
 }
 
 impl WarningKind {
@@ -175,13 +195,31 @@ pub struct Warning {
     /// The message without its advice. `None` if it has no advice.
     summary: Option<String>,
     step: Option<Step>,
+    statement: Option<Statement>,
+}
+
+/// What a warning says of one member, in words that would fit any member.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Statement {
+    member: String,
+    predicate: String,
 }
 
 impl Warning {
     /// A warning whose message says what is wrong, with the usual next step of its type.
     pub const fn new(kind: WarningKind, message: String) -> Self {
         let step = kind.step();
-        Self { kind, message, members: Vec::new(), reported_by: None, reason: None, id: None, summary: None, step }
+        Self {
+            kind,
+            message,
+            members: Vec::new(),
+            reported_by: None,
+            reason: None,
+            id: None,
+            summary: None,
+            step,
+            statement: None,
+        }
     }
 
     /// Appends text that names methods. The summary, which the console shows beside a link, leaves it out.
@@ -206,6 +244,30 @@ impl Warning {
         Self { step, ..self }
     }
 
+    /// Marks a warning that other members can cause too. The predicate completes "Each of them", without a final mark.
+    /// Warnings of one type with the same predicate are shown as one.
+    #[must_use]
+    pub fn stating(self, member: &str, predicate: &str) -> Self {
+        Self { statement: Some(Statement { member: member.to_owned(), predicate: predicate.to_owned() }), ..self }
+    }
+
+    /// The rows of all of a wallet's warnings, with the joint summaries of equal ones.
+    pub(crate) fn all_shown(all: &[Self]) -> Vec<shown::Warning> {
+        let row =
+            |warning: &Self| shown::Warning { joint_summary: warning.joint_summary(all), ..warning.clone().shown() };
+        all.iter().map(row).collect()
+    }
+
+    fn joint_summary(&self, all: &[Self]) -> Option<String> {
+        let predicate = &self.statement.as_ref()?.predicate;
+        let statements =
+            all.iter().filter(|other| other.kind == self.kind).filter_map(|other| other.statement.as_ref());
+        let equal = statements.filter(|other| other.predicate == *predicate);
+        let mut members = BTreeSet::from_iter(equal.map(|other| other.member.as_str()));
+        let last = members.pop_last().filter(|_| !members.is_empty())?;
+        Some(format!("Each of {} and {last} {predicate}.", Vec::from_iter(members).join(", ")))
+    }
+
     /// The row of `warning_details`. `describe` puts members' names into a text.
     pub fn to_value(&self, describe: impl Fn(&str) -> String) -> Value {
         let row = self.clone().shown();
@@ -213,10 +275,11 @@ impl Warning {
     }
 
     pub(crate) fn shown(self) -> shown::Warning {
-        let Self { kind, message, members, reported_by, reason, id, summary, step } = self;
+        let Self { kind, message, members, reported_by, reason, id, summary, step, .. } = self;
         shown::Warning {
             kind: kind.as_str().to_owned(),
             summary: summary.unwrap_or_else(|| message.clone()),
+            joint_summary: None,
             message,
             members,
             reported_by,
@@ -240,6 +303,17 @@ mod tests {
             let method = kind.step().and_then(|(_, command)| command.first());
             assert!(method.is_none_or(|method| crate::methods::declaration(method).is_some()), "{kind:?}");
         }
+    }
+
+    #[test]
+    fn only_equal_warnings_of_several_members_get_a_joint_summary() {
+        let loosened =
+            |(member, predicate)| Warning::new(WarningKind::PolicyLoosened, String::new()).stating(member, predicate);
+        let all =
+            [("a", "signs more"), ("c", "signs all"), ("b", "signs more"), ("c", "signs all"), ("c", "signs more")];
+        let summaries = Vec::from_iter(Warning::all_shown(&all.map(loosened)).into_iter().map(|row| row.joint_summary));
+        let joint = Some("Each of a, b and c signs more.".to_owned());
+        assert_eq!(summaries, [joint.clone(), None, joint.clone(), None, joint]);
     }
 
     #[test]

@@ -1,22 +1,25 @@
 //! `listhistory`: one row for each transaction, also for those that pay only change.
 
 use std::cell::OnceCell;
-use std::collections::{BTreeSet, HashSet};
+use std::cmp::Reverse;
+use std::collections::{BTreeSet, HashSet, VecDeque};
 use std::ops::{ControlFlow, Range};
 
-use bitcoin::{Network, OutPoint, ScriptBuf, TxOut, Txid};
+use bitcoin::{Network, ScriptBuf, TxOut, Txid};
 use keyless_api::books::{Category, Detail, Entry, History, Version};
 use keyless_api::named;
 
 use super::dates;
-use super::moves::Moves;
+use super::moves::{self, Moves};
 use super::paging::{Paging, one_of};
+use super::scope::Scope;
 use super::search::Word;
 use super::summary::{self, CATEGORIES, Flow, STATUSES, Summary};
 use super::versions::Notes;
 use crate::args::Args;
 use crate::backend::Ctx;
-use crate::wallet::backend::{Ledger, Outline, Result};
+use crate::json::Value;
+use crate::wallet::backend::{Ledger, Outline, Result, WalletHandle};
 use crate::wallet::{params, select};
 
 /// A word, with the addresses whose labels and the transactions whose notes contain it.
@@ -81,6 +84,8 @@ struct Filter<'a> {
     category: Option<&'a str>,
     status: Option<&'a str>,
     times: Range<u64>,
+    /// The transactions that have the category of a move in place of their own.
+    moves: &'a Moves,
     zero_coin_spenders: OnceCell<BTreeSet<Txid>>,
 }
 
@@ -106,66 +111,129 @@ impl Filter<'_> {
         };
         let spends_zero_coin =
             || self.zero_coin_spenders.get_or_init(|| ledger.zero_coin_spenders()).contains(&outline.txid);
+        let category = || {
+            if self.moves.contains(ledger, outline.txid) {
+                moves::CATEGORY
+            } else {
+                summary::category(ledger, outline, spends_zero_coin)
+            }
+        };
         self.times.contains(&outline.time)
             && self.status.is_none_or(has_status)
             && self.words.iter().all(|word| word.is_in(ledger, outline))
-            && self.category.is_none_or(|category| category == summary::category(ledger, outline, spends_zero_coin))
+            && self.category.is_none_or(|wanted| wanted == category())
     }
 }
 
-pub(super) async fn listhistory(ctx: Ctx, args: Args) -> Result<History> {
-    let wallet = select::synced(&ctx).await?;
-    let (options, network) = (args.get(0), ctx.wallets()?.network());
-    let Paging { count, mut skip } = Paging::read(options)?;
-    let is_grouped = options.member("grouped").as_bool().unwrap_or(false);
-    let only = params::optional(options, "txid", params::txid_of)?;
-    let (category, status) = (one_of(options, "category", CATEGORIES)?, one_of(options, "status", STATUSES)?);
-    let times = dates::range(options.member("from").as_str(), options.member("to").as_str())?;
-    let (rows, more) = select::query(wallet.as_ref(), |ledger| {
+/// The time and the ID of each match in one wallet, newest first.
+type Matches = VecDeque<(u64, Txid)>;
+
+/// The options of a call.
+struct Request<'a> {
+    options: &'a Value,
+    network: Network,
+    is_grouped: bool,
+    only: Option<Txid>,
+    category: Option<&'a str>,
+    status: Option<&'a str>,
+    times: Range<u64>,
+}
+
+impl<'a> Request<'a> {
+    fn read(options: &'a Value, scope: &Scope, network: Network) -> Result<Self> {
+        let categories = Vec::from_iter(CATEGORIES.iter().copied().chain(scope.is_treasury.then_some(moves::CATEGORY)));
+        Ok(Self {
+            options,
+            network,
+            is_grouped: options.member("grouped").as_bool().unwrap_or(false),
+            only: params::optional(options, "txid", params::txid_of)?,
+            category: one_of(options, "category", &categories)?,
+            status: one_of(options, "status", STATUSES)?,
+            times: dates::range(options.member("from").as_str(), options.member("to").as_str())?,
+        })
+    }
+
+    /// At most `limit` matches.
+    fn find(&self, ledger: &dyn Ledger, moves: &Moves, limit: usize) -> Matches {
         let filter = Filter {
-            words: Sought::all(ledger, Word::all(options, network)),
-            category,
-            status,
-            times,
+            words: Sought::all(ledger, Word::all(self.options, self.network)),
+            category: self.category,
+            status: self.status,
+            times: self.times.clone(),
+            moves,
             zero_coin_spenders: OnceCell::new(),
         };
-        let (mut rows, mut more) = (Vec::new(), false);
+        let hides_versions = self.is_grouped && self.only.is_none();
+        let mut matches = Matches::new();
         let mut take = |outline: Outline<'_>| {
-            if !filter.admits(ledger, &outline)
-                || (is_grouped && only.is_none() && filter.shows_elsewhere(ledger, &outline))
-            {
-                return ControlFlow::Continue(());
+            if filter.admits(ledger, &outline) && !(hides_versions && filter.shows_elsewhere(ledger, &outline)) {
+                matches.push_back((outline.time, outline.txid));
             }
-            if skip > 0 {
-                skip -= 1;
-            } else if rows.len() < count {
-                rows.extend(
-                    Summary::of(ledger, outline.txid)
-                        .map(|summary| (outline.txid, row(ledger, summary, is_grouped, network))),
-                );
-            } else {
-                more = true;
-                return ControlFlow::Break(());
-            }
-            ControlFlow::Continue(())
+            if matches.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         };
-        match only {
+        match self.only {
             Some(txid) => _ = ledger.transaction(&txid, false).map(|found| take(found.outline(txid))),
             None => ledger.outlines(&mut take),
         }
-        (rows, more)
-    })?;
-    let moves = Moves::among(&ctx, wallet.as_ref(), &rows.iter().map(|(txid, _)| *txid).collect()).await?;
-    Ok(History { transactions: rows.into_iter().map(|(txid, row)| with_move(&moves, txid, row)).collect(), more })
+        matches
+    }
+
+    /// The rows of these transactions, each beside its position on the page.
+    async fn rows(&self, ctx: &Ctx, wallet: &dyn WalletHandle, txids: &[(usize, Txid)]) -> Result<Vec<(usize, Entry)>> {
+        let moves = Moves::among(ctx, wallet, &txids.iter().map(|(_, txid)| *txid).collect()).await?;
+        select::query(wallet, |ledger| {
+            let entry = |txid| Some(row(ledger, &Summary::of(ledger, txid)?, &moves, self.is_grouped, self.network));
+            txids.iter().filter_map(|&(position, txid)| Some((position, entry(txid)?))).collect()
+        })
+    }
 }
 
-/// A payment that also has other recipients is no move.
-fn with_move(moves: &Moves, txid: Txid, row: Entry) -> Entry {
-    let mut recipients = row.details.iter().map(|detail| moves.recipient(OutPoint { txid, vout: detail.vout? }));
-    let first = recipients.next().flatten();
-    let moved_to = first.filter(|_| row.category == Category::Send && recipients.all(|other| other == first)).cloned();
-    let moved_from = moves.sender(txid).filter(|_| row.category == Category::Receive).cloned();
-    Entry { moved_to, moved_from, ..row }
+/// Interleaves the wallets' matches by time, and keeps each wallet's own order. Yields the index of the wallet with each.
+fn interleaved(mut lists: Vec<Matches>) -> impl Iterator<Item = (usize, Txid)> {
+    std::iter::from_fn(move || {
+        let heads = lists.iter().enumerate().filter_map(|(index, list)| Some((Reverse(list.front()?.0), index)));
+        let (_, index) = heads.min()?;
+        Some((index, lists.get_mut(index)?.pop_front()?.1))
+    })
+}
+
+pub(super) async fn listhistory(ctx: Ctx, args: Args) -> Result<History> {
+    let options = args.get(0);
+    let scope = Scope::read(&ctx, options).await?;
+    let Paging { count, skip } = Paging::read(options)?;
+    let request = Request::read(options, &scope, ctx.wallets()?.network())?;
+    // Finding all moves reads the whole history, so only a filter that they affect does it.
+    let filters_moves = scope.is_treasury && matches!(request.category, Some("send" | "receive" | moves::CATEGORY));
+    let mut lists = Vec::new();
+    for wallet in &scope.wallets {
+        let moves = if filters_moves { Moves::read(&ctx, wallet.as_ref()).await? } else { Moves::default() };
+        lists.push(select::query(wallet.as_ref(), |ledger| request.find(ledger, &moves, skip + count + 1))?);
+    }
+    let mut page = Vec::from_iter(interleaved(lists).skip(skip).take(count + 1));
+    let more = page.len() > count;
+    page.truncate(count);
+    let mut rows = Vec::new();
+    for (index, wallet) in scope.wallets.iter().enumerate() {
+        let own = page.iter().enumerate().filter(|(_, (owner, _))| *owner == index);
+        let txids = Vec::from_iter(own.map(|(position, (_, txid))| (position, *txid)));
+        for (position, mut entry) in request.rows(&ctx, wallet.as_ref(), &txids).await? {
+            entry.wallet = scope.row_name(wallet.as_ref()).map(str::to_owned);
+            rows.push((position, if scope.is_treasury { with_move_category(entry) } else { entry }));
+        }
+    }
+    rows.sort_by_key(|(position, _)| *position);
+    Ok(History { transactions: rows.into_iter().map(|(_, entry)| entry).collect(), more, warnings: scope.warnings })
+}
+
+/// Gives a move, and its fee bumps, their own category.
+fn with_move_category(mut entry: Entry) -> Entry {
+    if entry.moved_to.is_some() || entry.moved_from.is_some() {
+        for version in entry.versions.iter_mut().filter(|version| version.category == entry.category) {
+            version.category = Category::Move;
+        }
+        entry.category = Category::Move;
+    }
+    entry
 }
 
 /// A transaction and its rivals, oldest first.
@@ -179,8 +247,8 @@ fn versions(ledger: &dyn Ledger, summary: &Summary) -> Vec<Version> {
     }))
 }
 
-fn row(ledger: &dyn Ledger, summary: Summary, is_grouped: bool, network: Network) -> Entry {
-    let versions = (is_grouped && !summary.tx.wallet_conflicts.is_empty()).then(|| versions(ledger, &summary));
+fn row(ledger: &dyn Ledger, summary: &Summary, moves: &Moves, is_grouped: bool, network: Network) -> Entry {
+    let versions = (is_grouped && !summary.tx.wallet_conflicts.is_empty()).then(|| versions(ledger, summary));
     let notes = Notes::of(ledger, summary.txid, &summary.tx);
     let flows = summary.flows.iter().map(|&Flow { ref script, vout, amount }| Detail {
         vout,
@@ -191,6 +259,7 @@ fn row(ledger: &dyn Ledger, summary: Summary, is_grouped: bool, network: Network
     });
     Entry {
         txid: summary.txid.to_string(),
+        wallet: None,
         time: summary.time(),
         category: named(summary.category),
         status: named(summary.status),
@@ -200,10 +269,25 @@ fn row(ledger: &dyn Ledger, summary: Summary, is_grouped: bool, network: Network
         vsize: summary.tx.tx.vsize(),
         details: flows.collect(),
         comment: notes.comment(),
-        moved_to: None,
-        moved_from: None,
+        moved_to: moves.recipient(summary).cloned(),
+        moved_from: moves.sender(summary).cloned(),
         replaces_txid: summary.replaces.map(|txid| txid.to_string()),
         replaced_by_txid: summary.replaced_by.map(|txid| txid.to_string()),
         versions: versions.unwrap_or_default(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bitcoin::hashes::Hash as _;
+
+    use super::*;
+
+    #[test]
+    fn wallets_are_interleaved_by_time_and_keep_their_own_order() {
+        let txid = |time: u8| Txid::from_byte_array([time; 32]);
+        let list = |times: &[u8]| Matches::from_iter(times.iter().map(|time| (u64::from(*time), txid(*time))));
+        let merged = Vec::from_iter(interleaved(vec![list(&[9, 5, 6]), list(&[7, 5, 1]), list(&[])]));
+        assert_eq!(merged, [(0, 9), (1, 7), (0, 5), (0, 6), (1, 5), (1, 1)].map(|(index, time)| (index, txid(time))));
     }
 }

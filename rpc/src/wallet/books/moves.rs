@@ -5,9 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bitcoin::{OutPoint, Txid};
 
+use super::summary::Summary;
 use crate::backend::Ctx;
 use crate::wallet::backend::{Ledger, Result, WalletHandle};
 use crate::wallet::{relatives, select};
+
+/// The category of a move, for a caller that has asked for predecessors.
+pub(super) const CATEGORY: &str = "move";
 
 #[derive(Default)]
 pub(super) struct Moves {
@@ -50,12 +54,24 @@ impl Moves {
         Ok(moves)
     }
 
-    pub(super) fn recipient(&self, output: OutPoint) -> Option<&String> {
-        self.to.get(&output)
+    /// The relative that a transaction pays. A payment that also has other recipients is no move.
+    pub(super) fn recipient(&self, summary: &Summary) -> Option<&String> {
+        let txid = summary.txid;
+        let mut recipients = summary.flows.iter().map(|flow| self.to.get(&OutPoint { txid, vout: flow.vout? }));
+        let first = recipients.next().flatten();
+        first.filter(|_| summary.category == "send" && recipients.all(|other| other == first))
     }
 
-    pub(super) fn sender(&self, txid: Txid) -> Option<&String> {
-        self.from.get(&txid)
+    /// The relative from which a receipt comes.
+    pub(super) fn sender(&self, summary: &Summary) -> Option<&String> {
+        self.from.get(&summary.txid).filter(|_| summary.category == "receive")
+    }
+
+    /// Whether the transaction has a [`Self::recipient`] or a [`Self::sender`].
+    pub(super) fn contains(&self, ledger: &dyn Ledger, txid: Txid) -> bool {
+        let outputs = OutPoint::new(txid, 0)..=OutPoint::new(txid, u32::MAX);
+        let is_shared = self.from.contains_key(&txid) || self.to.range(outputs).next().is_some();
+        is_shared && Summary::of(ledger, txid).is_some_and(|own| self.recipient(&own).or(self.sender(&own)).is_some())
     }
 
     fn add(&mut self, name: &str, other: &dyn Ledger, own: &BTreeSet<Txid>) {

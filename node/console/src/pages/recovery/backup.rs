@@ -1,35 +1,40 @@
-//! Verifying a backup, and restoring one on a new machine.
+//! Verifying a backup, and restoring a member's backups on a new machine.
 
 use axum::response::Response;
+use keyless_api::all_wallets::{Action, Progress, State};
 use keyless_api::members::{OwnInfo, SetupCode};
 use keyless_api::shares::BackupCheck;
 use maud::{Markup, html};
 use serde_json::json;
 
-use super::{UNLOCK_SECS, pasted_lines};
+use super::pasted_lines;
+use super::takeover::open_if_loaded;
 use crate::markup::{Tone, card, hidden};
-use crate::node::{CallError, CallResult, ErrorKind};
+use crate::node::{CallError, CallResult};
 use crate::outcome::Outcome;
 use crate::page::Page;
+use crate::pages::all_wallets::{self, names, remaining};
 use crate::pages::setup;
-use crate::upload::Upload;
+use crate::upload::{PrivateFile, Upload};
 use crate::view::layout;
 use crate::view::member::Name;
 
 pub const RESTORE: &str = "/recovery/restore";
 
-fn file_fields() -> Markup {
-    html! {
-        label { "Backup file" input type="file" data-upload required; }
-        label { "Its passphrase" input name="passphrase" type="password" placeholder="Empty if it has none"; }
-    }
+fn passphrase_field(label: &str) -> Markup {
+    html! { label { (label) input name="passphrase" type="password" placeholder="Empty if there is none"; } }
 }
 
 pub fn verify_form(page: &Page) -> Markup {
     page.post(
         "/recovery/verify",
         "stack",
-        html! { (hidden("back", &page.path)) (file_fields()) button { "Verify the backup" } },
+        html! {
+            (hidden("back", &page.path))
+            label { "Backup file" input type="file" data-upload required; }
+            (passphrase_field("Its passphrase"))
+            button { "Verify the backup" }
+        },
     )
 }
 
@@ -84,51 +89,71 @@ pub async fn verify(mut upload: Upload) -> Response {
 }
 
 pub async fn show(page: Page) -> Response {
+    let missing = remaining(&page, Action::Restore, None).await.unwrap_or_default();
     let content = page.rpc.get::<OwnInfo>("getcosignerinfo").await.map(|own| {
-        let form = page.post(RESTORE, "stack", html! {
-            (file_fields())
-            @if !own.listening { (setup::name_fields(&page, &own)) }
-            label {
-                "The other members' setup codes"
-                small { "One on each line. Each operator finds theirs under Recovery." }
-                textarea.mono name="codes" rows="4" spellcheck="false" { (page.typed("codes")) }
-            }
-            label.choice {
-                input type="checkbox" name="force";
-                "All machines are lost. The others restore their backups too, so nobody can confirm this one."
-            }
-            label.choice { input type="checkbox" name="gone" required; "The old machine will never run again" }
-            button.primary { "Restore the backup" }
-        });
+        let form = page.post(
+            RESTORE,
+            "stack",
+            html! {
+                label {
+                    "Backup files" small { "Choose this member's newest backup of each wallet, all at once." }
+                    input type="file" data-upload multiple required;
+                }
+                (passphrase_field("Their passphrase"))
+                @if !own.listening { (setup::name_fields(&page, &own)) }
+                label {
+                    "The other members' setup codes"
+                    small { "One on each line. Each operator finds theirs under Recovery." }
+                    textarea.mono name="codes" rows="4" spellcheck="false" { (page.typed("codes")) }
+                }
+                label.choice {
+                    input type="checkbox" name="force";
+                    "All machines are lost. The others restore their backups too, so nobody can confirm this one."
+                }
+                label.choice { input type="checkbox" name="gone" required; "The old machine will never run again" }
+                button.primary { "Restore the backup" }
+            },
+        );
         html! {
-            p.lead { "This node becomes the member whose backup you choose. It must not be a member of any wallet yet." }
-            div #restore .narrow { (card("The backup and the other members", form)) }
+            p.lead {
+                "This node becomes the member whose backups you choose. It must hold no share of another member."
+                @if !missing.is_empty() { " It still lacks " (names(&missing)) "." }
+            }
+            div #restore .narrow { (card("The backups and the other members", form)) }
         }
     });
     layout::page(&page, "Restore a backup", content).await
 }
 
 pub async fn restore(mut upload: Upload) -> Response {
-    let (file, mut page) = (upload.store("restorewallet").await, upload.page);
-    let restored = match &file {
-        Ok(file) => restore_file(&page, &file.path()).await,
-        Err(error) => Err(error.clone()),
+    let files = upload.store_all("restoreallwallets").await;
+    let mut page = upload.page;
+    let progress = match async { restore_files(&page, &files?).await }.await {
+        Ok(progress) => progress,
+        Err(error) => return page.finish(RESTORE, Err(error)),
     };
-    match restored {
-        Ok((wallet, outcome)) => {
-            page.rpc.wallet = Some(wallet);
-            page.finish(super::PATH, Ok(outcome))
-        }
-        Err(error) => page.finish(RESTORE, Err(error)),
-    }
+    let mut outcome = all_wallets::outcome(&progress, "The backup is restored");
+    let restored = progress.in_state(State::Done);
+    let Some(first) = restored.first() else {
+        return page.finish(RESTORE, Ok(Outcome { notices: outcome.notices, ..page.retyped() }));
+    };
+    let mut locked = remaining(&page, Action::Unlock, None).await.unwrap_or_default();
+    locked.retain(|wallet| restored.contains(wallet));
+    let unlocked = all_wallets::unlock(&page, &locked).await;
+    outcome.notices.extend(unlocked.err().map(|error| (Tone::Warn, error.message)));
+    open_if_loaded(&mut page, first).await;
+    page.finish(super::PATH, Ok(outcome))
 }
 
-/// Returns the wallet's name. The file and the codes are read before anything changes.
-async fn restore_file(page: &Page, path: &str) -> CallResult<(String, Outcome)> {
+/// The first file and the codes are read before anything changes.
+async fn restore_files(page: &Page, files: &[PrivateFile]) -> CallResult<Progress> {
     let node = page.rpc.for_wallet(None);
-    let checked = check(page, path).await?;
+    let paths = Vec::from_iter(files.iter().map(PrivateFile::path));
+    let checked = check(page, paths.first().map_or("", String::as_str)).await?;
     // An outdated backup still restores the member's identity, with which it asks for a repair.
-    let wallet = checked.wallet.as_deref().ok_or_else(|| unusable(&checked))?;
+    if checked.wallet.is_none() {
+        return Err(unusable(&checked));
+    }
     let mut codes = Vec::new();
     for code in pasted_lines(page.form.get("codes")) {
         if Some(node.call::<SetupCode>("decodesetupcode", json!([code])).await?.peerid) != checked.peerid {
@@ -141,18 +166,5 @@ async fn restore_file(page: &Page, path: &str) -> CallResult<(String, Outcome)> 
     for code in codes {
         node.act("addcosigner", json!([code])).await?;
     }
-    let force = page.form.find("force").is_some();
-    let params = json!({"wallet_name": wallet, "backup_file": path, "force": force, "passphrase": passphrase(page)});
-    let warnings = node.act("restorewallet", params).await.map_err(|error| match error.kind {
-        ErrorKind::PassphraseNeeded => {
-            CallError::invalid("This backup has a passphrase. Enter it, and choose the file again.")
-        }
-        _ => error,
-    })?;
-    let mut outcome = Outcome::done("The backup is restored.", &warnings);
-    if let Some(passphrase) = passphrase(page) {
-        let unlocked = node.for_wallet(Some(wallet)).act("walletpassphrase", json!([passphrase, UNLOCK_SECS])).await;
-        outcome.notices.extend(unlocked.err().map(|error| (Tone::Warn, error.message)));
-    }
-    Ok((wallet.to_owned(), outcome))
+    node.call("restoreallwallets", json!([paths, passphrase(page), page.form.find("force").is_some()])).await
 }

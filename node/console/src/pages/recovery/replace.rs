@@ -1,15 +1,16 @@
-//! Replacing a member, as each member that stays sees it.
+//! Replacing a member in all wallets, as each member that stays sees it.
 
 use axum::response::Response;
-use keyless_api::shares::Admission;
+use keyless_api::all_wallets::{Action, Replacement};
 use maud::{Markup, html};
 use serde_json::json;
 
-use super::{UNLOCK_SECS, fingerprint_field};
+use super::fingerprint_field;
 use crate::markup::{Tone, banner, card, copyable, hidden};
 use crate::node::CallResult;
 use crate::outcome::Outcome;
 use crate::page::Page;
+use crate::pages::all_wallets::{self, locked_for, names, passphrase_field, remaining};
 use crate::quorum::Quorum;
 use crate::view::layout;
 use crate::view::member::Name;
@@ -24,22 +25,26 @@ async fn content(page: &Page) -> CallResult<Markup> {
     let Some(quorum) = Quorum::load(page).await? else { return Ok(layout::watch_only()) };
 
     Ok(html! {
-        @if let Some(admitted) = page.outcome.shown() { div #line .narrow { (next(page, &quorum, admitted)) } } @else {
+        @if let Some(approved) = page.outcome.shown() { div #line .narrow { (next(page, &quorum, approved).await) } } @else {
             p.lead {
                 "Every member that stays does this. The new machine's operator first opens Recovery there, chooses \
                  \"This is the new machine\", and sends you its setup code."
             }
-            div #replace .narrow { (card("Let the new machine in", form(page, &quorum))) }
+            div #replace .narrow { (card("Let the new machine in", form(page, &quorum).await)) }
         }
     })
 }
 
-fn form(page: &Page, quorum: &Quorum) -> Markup {
-    let others = quorum.members().iter().filter(|member| !member.is_self);
+async fn form(page: &Page, quorum: &Quorum) -> Markup {
+    let mut others =
+        Vec::from_iter(quorum.members().iter().filter(|member| !member.is_self).map(|member| &member.peerid));
+    let elsewhere = quorum.cosigners.iter().filter(|peer| !peer.wallets.is_empty() && !quorum.has_member(&peer.peerid));
+    others.extend(elsewhere.map(|peer| &peer.peerid));
+    let locked = remaining(page, Action::Unlock, None).await.unwrap_or_default();
     page.post(PATH, "stack", html! {
         label { "The member that leaves" select name="member" required {
             option value="" { "Choose…" }
-            @for id in others.map(|member| member.peerid.as_str()) {
+            @for id in others {
                 @let name = Name::of(page, id);
                 option value=(id) selected[page.typed("member") == id] { (name.short()) " (" (name.fingerprint) ")" }
             }
@@ -49,23 +54,20 @@ fn form(page: &Page, quorum: &Quorum) -> Markup {
             input.mono name="code" value=(page.typed("code")) placeholder="keyless1…" required spellcheck="false";
         }
         (fingerprint_field(page, "The new machine's fingerprint"))
-        @if quorum.is_locked() {
-            label {
-                "Your passphrase" input name="passphrase" type="password" required;
-                small { "This unlocks your share for an hour, so that it can deal the new one." }
-            }
-        }
+        (passphrase_field(&locked, "where your share must deal a new one"))
         p.muted {
-            "This node stops working with the member that leaves. For one day, the new machine may take its place, and \
-             will then sign as a member."
+            "In all of its wallets, this node stops working with the member that leaves. For one day, the new machine may \
+             take that member's places, and will then sign as a member."
         }
         button.primary { "Approve the replacement" }
     })
 }
 
-fn next(page: &Page, quorum: &Quorum, admitted: &Admission) -> Markup {
-    let newcomer = Name::of(page, &admitted.peerid);
-    if quorum.has_member(&admitted.peerid) {
+async fn next(page: &Page, quorum: &Quorum, approved: &Replacement) -> Markup {
+    let newcomer = Name::of(page, &approved.peerid);
+    let open = remaining(page, Action::Replace, Some(&approved.replaces)).await.unwrap_or_default();
+    let has_joined = quorum.cosigners.iter().any(|peer| peer.peerid == approved.peerid && !peer.wallets.is_empty());
+    if has_joined && open.is_empty() {
         return banner(
             Tone::Good,
             html! {
@@ -77,38 +79,53 @@ fn next(page: &Page, quorum: &Quorum, admitted: &Admission) -> Markup {
         "What to do next",
         html! {
             p { "Send this line to the operator of " (newcomer.full_chip()) ":" }
-            (copyable(&admitted.line))
+            (copyable(&approved.line))
             p {
-                "Read the wallet's fingerprint to them, in person or by voice: "
-                code #fingerprint { (admitted.wallet_fingerprint) }
+                "Read the line's fingerprint to them, in person or by voice: " code #fingerprint { (approved.fingerprint) }
             }
-            p.muted { "They need a line from every member that stays. This page shows when they have finished." }
-            (page.post("/recovery/withdraw", "actions", html! {
-                (hidden("id", &admitted.id)) (hidden("peerid", &admitted.peerid)) (hidden("replaces", &admitted.replaces))
-                button.danger data-confirm="Take back your approval, and work with the old member again?" { "Take it back" }
-            }))
+            p.muted {
+                "They need a line from every member that stays. "
+                (Name::of(page, &approved.replaces).chip()) " is still a member of " (names(&open))
+                ". This page shows when they have finished."
+            }
+            @if !has_joined {
+                (page.post("/recovery/withdraw", "actions", html! {
+                    @for id in &approved.ids { (hidden("id", id)) }
+                    (hidden("peerid", &approved.peerid)) (hidden("replaces", &approved.replaces))
+                    button.danger data-confirm="Take back your approval, and work with the old member again?" { "Take it back" }
+                }))
+            }
         },
     )
 }
 
 pub async fn submit(page: Page) -> Response {
-    let admitted = async {
-        if let Some(passphrase) = page.form.find("passphrase") {
-            page.rpc.act("walletpassphrase", json!([passphrase, UNLOCK_SECS])).await?;
-        }
+    let approved = async {
+        let locked = locked_for(&page, Action::Replace, Some(page.form.get("member"))).await;
+        all_wallets::unlock(&page, &locked).await?;
         let params = ["member", "code", "fingerprint"].map(|field| page.form.get(field));
-        let result = page.rpc.call::<Admission>("replacemember", json!(params)).await?;
-        Ok(Outcome::done("You have approved the replacement.", &result.warnings).showing(result))
+        let result = page.rpc.call::<Replacement>("replaceinallwallets", json!(params)).await?;
+        let outcome = all_wallets::outcome(&result.progress, "You have approved the replacement");
+        Ok(if result.ids.is_empty() { outcome } else { outcome.showing(result) })
     };
-    page.finish(PATH, admitted.await)
+    page.finish(PATH, approved.await)
 }
 
 pub async fn withdraw(page: Page) -> Response {
     let withdrawn = async {
-        page.rpc.act("rejectsigning", json!([page.form.get("id"), "the approval was taken back"])).await?;
-        page.rpc.act("resumecosigner", json!([page.form.get("replaces")])).await?;
-        let warnings = page.rpc.act("removecosigner", json!([page.form.get("peerid")])).await?;
-        Ok(Outcome::done("Your approval is taken back, and the suspension has ended.", &warnings))
+        let node = page.rpc.for_wallet(None);
+        // The new machine goes first, because an approval in an unloaded wallet cannot be rejected.
+        let mut warnings = node.act("removecosigner", json!([page.form.get("peerid")])).await?;
+        for id in page.form.all("id") {
+            let rejected = node.act("rejectsigning", json!([id, "the approval was taken back"])).await;
+            warnings.extend(rejected.err().map(|error| {
+                format!("One approval stays until it expires, but the new machine cannot connect. {error}")
+            }));
+        }
+        let resumed = node.call("resumeinallwallets", json!([page.form.get("replaces")])).await?;
+        let mut outcome = Outcome::done("Your approval is taken back.", &warnings);
+        outcome.notices.extend(all_wallets::outcome(&resumed, "The suspension has ended").notices);
+        Ok(outcome)
     };
     page.finish(super::PATH, withdrawn.await)
 }

@@ -1,13 +1,19 @@
-//! What this member's operator must do next. The steps follow from the node's state, so they survive a restart, and every
-//! member sees its own part of a recovery that another has begun.
+//! What this member's operator must do next, in all wallets. The steps follow from the node's state, so they survive a
+//! restart, and every member sees its own part of a recovery that another has begun.
 
+use std::collections::BTreeMap;
+
+use keyless_api::all_wallets::{Action, Remaining};
 use keyless_api::members::Cosigner;
 use keyless_api::quorum::{Member, Session};
 use maud::{Markup, html};
+use serde_json::json;
 
-use super::replace;
+use super::{backup, replace, takeover};
 use crate::markup::{self, Tone, banner, hidden};
-use crate::page::Page;
+use crate::node::CallResult;
+use crate::page::{Page, url};
+use crate::pages::all_wallets::names;
 use crate::quorum::Quorum;
 use crate::view::member::{Name, chip, prose};
 
@@ -15,18 +21,77 @@ struct Step {
     tone: Tone,
     title: String,
     text: Markup,
-    /// A link or a form.
+    /// The path and label of a link.
+    link: Option<(&'static str, &'static str)>,
+    /// A form, or further links.
     action: Markup,
+    /// The wallets that need it. Empty if it is about the node.
+    wallets: Vec<String>,
 }
 
 impl Step {
     fn new(tone: Tone, title: impl Into<String>, text: Markup) -> Self {
-        Self { tone, title: title.into(), text, action: html! {} }
+        Self { tone, title: title.into(), text, link: None, action: html! {}, wallets: Vec::new() }
     }
 
-    fn leading_to(self, page: &Page, path: &str, label: &str) -> Self {
-        Self { action: html! { a href=(page.url(path)) { (label) } }, ..self }
+    fn leading_to(self, path: &'static str, label: &'static str) -> Self {
+        Self { link: Some((path, label)), ..self }
     }
+
+    /// With several wallets, a step names its own, and links each if its page is about one wallet.
+    fn render(&self, page: &Page, has_several: bool) -> Markup {
+        let wallets = if has_several { self.wallets.as_slice() } else { &[] };
+        let is_per_wallet = |path: &str| !wallets.is_empty() && ["/members", "/policy", "/share"].contains(&path);
+        banner(
+            self.tone,
+            html! {
+                strong { bdi { (self.title) } }
+                p { (self.text) }
+                @match self.link {
+                    Some((path, label)) if is_per_wallet(path) => p {
+                        (label) ": "
+                        @for (index, wallet) in wallets.iter().enumerate() {
+                            @if index > 0 { ", " }
+                            a href=(url(path, Some(wallet), &[])) { bdi { (wallet) } }
+                        }
+                    },
+                    link => {
+                        @if !wallets.is_empty() { p { "This concerns " (names(wallets)) "." } }
+                        @if let Some((path, label)) = link {
+                            a href=(url(path, self.wallets.first().or(page.rpc.wallet.as_ref()).map(String::as_str), &[])) { (label) }
+                        }
+                    }
+                }
+                (self.action)
+            },
+        )
+    }
+}
+
+/// The step that continues an action on all wallets. The overview shows how far a freeze has got.
+fn unfinished(page: &Page, row: &Remaining) -> Option<Step> {
+    let member = row.member.as_deref().unwrap_or_default();
+    let name = Name::of(page, member);
+    let step = |title: &str| Step::new(Tone::Bad, title, prose(page, row.summary.as_deref().unwrap_or_default()));
+    Some(match row.action {
+        Action::Suspend => {
+            let fields = html! { (hidden("peerid", member)) (hidden("back", super::PATH)) button.small { "Suspend in all wallets" } };
+            Step {
+                action: page.post("/members/suspend", "", fields),
+                ..step(&format!("Finish suspending {}", name.short()))
+            }
+        }
+        Action::Replace => {
+            step(&format!("Finish replacing {}", name.short())).leading_to(replace::PATH, "Make the line again")
+        }
+        Action::Recover => Step { action: takeover::continue_form(page), ..step("Finish taking the member's place") },
+        Action::Refresh => step("Finish the refresh").leading_to("/members", "Refresh the remaining shares"),
+        Action::Restore => Step {
+            action: html! { " or " a href=(page.url(takeover::OWN_SHARE)) { "get a new share from the others" } },
+            ..step("A wallet is not restored yet").leading_to(backup::RESTORE, "Restore its backup")
+        },
+        _ => return None,
+    })
 }
 
 /// The steps of a recovery that is under way in the quorum.
@@ -40,7 +105,7 @@ fn under_way(page: &Page, quorum: &Quorum) -> Vec<Step> {
             "It signs nothing until the others have dealt it a new one. Unlock it, and have every operator approve the \
              repair under Approvals. If no repair is in progress, ask for one."
         };
-        Step::new(Tone::Warn, "This node's share is out of date", text).leading_to(page, "/members", "Repair the share")
+        Step::new(Tone::Warn, "This node's share is out of date", text).leading_to("/members", "Repair the share")
     });
     let others = quorum.members().iter().filter(|member| !member.is_self);
     behind.into_iter().chain(others.filter_map(|member| about_member(page, quorum, member))).collect()
@@ -54,19 +119,16 @@ fn about_member(page: &Page, quorum: &Quorum, member: &Member) -> Option<Step> {
             "If a new machine takes its place, every member that stays must let it in and send it a line. Its operator \
              then finishes the replacement."
         };
-        Step::new(Tone::Warn, format!("You have suspended {short}"), text).leading_to(
-            page,
-            replace::PATH,
-            "Make the line again",
-        )
+        Step::new(Tone::Warn, format!("You have suspended {short}"), text)
+            .leading_to(replace::PATH, "Make the line again")
     } else if let [suspender, ..] = member.suspended_by.as_slice() {
         let text =
             html! { "Ask " (chip(page, suspender)) " why. If a new machine takes its place, let that in here too." };
         let title = format!("Another operator has suspended {short}");
-        Step::new(Tone::Warn, title, text).leading_to(page, replace::PATH, "Replace a member")
+        Step::new(Tone::Warn, title, text).leading_to(replace::PATH, "Replace a member")
     } else if quorum.cosigner(member).is_none() && !quorum.is_embedded() {
         let text = html! { "This node cannot connect to " (name.full_chip()) " without it." };
-        Step::new(Tone::Warn, format!("Add the setup code of {short}"), text).leading_to(page, "/setup", "Add a code")
+        Step::new(Tone::Warn, format!("Add the setup code of {short}"), text).leading_to("/setup", "Add a code")
     } else if !member.share {
         let text = html! { "Its operator must unlock it and open Recovery there. Then approve its repair here." };
         Step::new(Tone::Warn, format!("{short} needs a new share"), text)
@@ -76,15 +138,14 @@ fn about_member(page: &Page, quorum: &Quorum, member: &Member) -> Option<Step> {
 }
 
 /// What every member does after it has got a share, and after each change of shares.
-fn housekeeping(page: &Page, quorum: &Quorum) -> Vec<Step> {
+fn housekeeping(quorum: &Quorum) -> Vec<Step> {
     let mut steps = Vec::new();
     if quorum.policy.as_ref().is_some_and(|policy| policy.version == 0) {
         let text = html! { "A new share starts without one of your own." };
-        steps.push(Step::new(Tone::Warn, "Set a policy", text).leading_to(page, "/policy", "Choose the policy"));
+        steps.push(Step::new(Tone::Warn, "Set a policy", text).leading_to("/policy", "Choose the policy"));
     }
-    let share = |title: &str, text: &str, label| {
-        Step::new(Tone::Warn, title, html! { (text) }).leading_to(page, "/share", label)
-    };
+    let share =
+        |title: &str, text: &str, label| Step::new(Tone::Warn, title, html! { (text) }).leading_to("/share", label);
     if !quorum.is_encrypted() {
         steps.push(share(
             "Set a passphrase",
@@ -101,8 +162,13 @@ fn housekeeping(page: &Page, quorum: &Quorum) -> Vec<Step> {
     } else if !quorum.info.backup_verified {
         steps.push(share("Verify the backup", "Check that the file that you keep opens.", "Choose the file"));
     }
+    steps
+}
+
+fn replaced_machines(page: &Page, cosigners: &[Cosigner]) -> Vec<Step> {
+    let mut steps = Vec::new();
     let is_replaced = |peer: &&Cosigner| peer.suspended && peer.wallets.is_empty();
-    for id in quorum.cosigners.iter().filter(is_replaced).map(|peer| peer.peerid.as_str()) {
+    for id in cosigners.iter().filter(is_replaced).map(|peer| peer.peerid.as_str()) {
         let text =
             html! { (Name::of(page, id).full_chip()) " is no longer a member, but may still connect to this node." };
         let fields = html! { (hidden("peerid", id)) (hidden("back", super::PATH)) button.small { "Remove it" } };
@@ -114,57 +180,92 @@ fn housekeeping(page: &Page, quorum: &Quorum) -> Vec<Step> {
     steps
 }
 
-async fn all(page: &Page, quorum: Option<&Quorum>) -> Vec<Step> {
+fn of_wallet(page: &Page, quorum: &Quorum) -> Vec<Step> {
     let mut steps = Vec::new();
-    if quorum.is_some_and(Quorum::is_locked) {
+    if quorum.is_locked() {
         let text = html! { "A locked share takes no part in a recovery." };
-        steps.push(Step::new(Tone::Warn, "Unlock the share", text).leading_to(page, "/share", "Enter the passphrase"));
+        steps.push(Step::new(Tone::Warn, "Unlock the share", text).leading_to("/share", "Enter the passphrase"));
     }
-    let pending = page.requests(false).await.unwrap_or_default();
-    for request in pending.iter().filter(|request| !matches!(request.kind.as_str(), "transaction" | "message")) {
-        let step =
-            Step::new(Tone::Warn, "Answer a request", prose(page, request.message.as_deref().unwrap_or_default()));
-        steps.push(step.leading_to(page, "/approvals", "Review it"));
+    steps.extend(under_way(page, quorum));
+    for reason in quorum.health.reasons.iter().filter(|reason| reason.kind == "rule_unmeetable") {
+        let step = Step::new(Tone::Bad, "A rule can no longer be met", prose(page, &reason.message));
+        steps.push(step.leading_to("/policy", "Change the rule"));
     }
-    let sessions = page.rpc.get::<Vec<Session>>("listsigningsessions").await.unwrap_or_default();
-    let latest = sessions.iter().rfind(|session| session.kind == "change");
-    if let Some(error) = latest.and_then(|change| change.error.as_deref()) {
-        steps.push(Step::new(Tone::Bad, "The last change of shares has failed", prose(page, error)));
+    for member in quorum.members().iter().filter(|member| !member.online && !member.suspended) {
+        let text =
+            html! { "If it stays away, choose a recovery below. If it has moved, add its new code under Set up." };
+        steps.push(Step::new(Tone::Plain, format!("{} is offline", Name::of(page, &member.peerid).short()), text));
     }
-    if let Some(quorum) = quorum {
-        steps.extend(under_way(page, quorum));
-        for reason in quorum.health.reasons.iter().filter(|reason| reason.kind == "rule_unmeetable") {
-            let step = Step::new(Tone::Bad, "A rule can no longer be met", prose(page, &reason.message));
-            steps.push(step.leading_to(page, "/policy", "Change the rule"));
-        }
-        for member in quorum.members().iter().filter(|member| !member.online && !member.suspended) {
-            let text =
-                html! { "If it stays away, choose a recovery below. If it has moved, add its new code under Set up." };
-            steps.push(Step::new(Tone::Plain, format!("{} is offline", Name::of(page, &member.peerid).short()), text));
-        }
-        if !quorum.info.removed {
-            steps.extend(housekeeping(page, quorum));
-        }
+    if !quorum.info.removed {
+        steps.extend(housekeeping(quorum));
     }
     steps
 }
 
-/// Empty on a node without a quorum that has nothing to do.
-pub async fn card(page: &Page, quorum: Option<&Quorum>) -> Markup {
-    let steps = all(page, quorum).await;
-    let content = html! {
-        @for Step { tone, title, text, action } in &steps {
-            (banner(*tone, html! { strong { bdi { (title) } } p { (text) } (action) }))
+/// The wallets whose last change of shares has failed, each with that step.
+async fn failed_changes(page: &Page) -> Vec<(String, Step)> {
+    let sessions = page.rpc.for_wallet(None).get::<Vec<Session>>("listsigningsessions").await.unwrap_or_default();
+    let changes = sessions.into_iter().filter(|session| session.kind == "change");
+    let latest = BTreeMap::from_iter(changes.map(|change| (change.wallet.unwrap_or_default(), change.error)));
+    let step = |error: &str| Step::new(Tone::Bad, "The last change of shares has failed", prose(page, error));
+    latest.into_iter().filter_map(|(wallet, error)| Some((wallet, step(&error?)))).collect()
+}
+
+/// A step that several wallets need appears once.
+async fn all(page: &Page, quorums: &[(&str, &Quorum)]) -> Vec<Step> {
+    let mut steps = match page.rpc.if_allowed::<Vec<Remaining>>("listremainingwallets", json!([])).await {
+        Ok(rows) => Vec::from_iter(rows.iter().flatten().filter_map(|row| unfinished(page, row))),
+        Err(error) => vec![Step::new(Tone::Warn, "A wallet may be missing", prose(page, &error.message))],
+    };
+    let pending = page.requests(false).await.unwrap_or_default();
+    for request in pending.iter().filter(|request| !matches!(request.kind.as_str(), "transaction" | "message")) {
+        let step =
+            Step::new(Tone::Warn, "Answer a request", prose(page, request.message.as_deref().unwrap_or_default()));
+        steps.push(Step {
+            wallets: Vec::from_iter(request.wallet.clone()),
+            ..step.leading_to("/approvals", "Review it")
+        });
+    }
+    let mut per_wallet = failed_changes(page).await;
+    for (wallet, quorum) in quorums {
+        per_wallet.extend(of_wallet(page, quorum).into_iter().map(|step| ((*wallet).to_owned(), step)));
+    }
+    for (wallet, step) in per_wallet {
+        match steps.iter_mut().find(|known| known.title == step.title && known.text.0 == step.text.0) {
+            Some(known) => known.wallets.push(wallet),
+            None => steps.push(Step { wallets: vec![wallet], ..step }),
         }
+    }
+    if let Some((_, quorum)) = quorums.first() {
+        steps.extend(replaced_machines(page, &quorum.cosigners));
+    }
+    steps
+}
+
+/// Empty on a node without a quorum that has nothing to do. `own` is the quorum of the page's wallet.
+pub async fn card(page: &Page, own: Option<&Quorum>) -> CallResult<Markup> {
+    let mut others = Vec::new();
+    for wallet in page.wallets.iter().filter(|wallet| page.rpc.wallet.as_ref() != Some(wallet)) {
+        let quorum = Quorum::of(&page.rpc.for_wallet(Some(wallet))).await?;
+        others.extend(quorum.filter(|quorum| !quorum.is_embedded()).map(|quorum| (wallet.as_str(), quorum)));
+    }
+    let mut quorums = Vec::from_iter(page.rpc.wallet.as_deref().zip(own));
+    quorums.extend(others.iter().map(|(wallet, quorum)| (*wallet, quorum)));
+    let steps = all(page, &quorums).await;
+    let content = html! {
+        @for step in &steps { (step.render(page, page.wallets.len() > 1)) }
         @if steps.is_empty() { (banner(Tone::Good, html! { "Nothing. This member is in order." })) }
-        @if let Some(quorum) = quorum {
+        @if !quorums.is_empty() {
             p {
-                "The wallet's fingerprint is " code #fingerprint { (quorum.info.fingerprint) }
-                ". Read it to each other after every recovery: it must be the same on every member."
+                @for (index, (wallet, quorum)) in quorums.iter().enumerate() {
+                    "The fingerprint of " bdi { (wallet) } " is "
+                    code id=[(index == 0).then_some("fingerprint")] { (quorum.info.fingerprint) } ". "
+                }
+                "Compare by voice after every recovery: each member must see the same."
             }
         }
     };
-    html! { @if quorum.is_some() || !steps.is_empty() { (markup::card("What to do next", content)) } }
+    Ok(html! { @if !quorums.is_empty() || !steps.is_empty() { (markup::card("What to do next", content)) } })
 }
 
 /// For the overview: points to the steps while a recovery is under way.

@@ -1,8 +1,9 @@
 //! Getting a share from the other members: on a new machine in a member's place, or on a member that has lost its own.
 
 use axum::response::Response;
+use keyless_api::all_wallets::{Action, Progress, State};
 use keyless_api::members::OwnInfo;
-use keyless_api::shares::{Recovered, RemoteWallet, Repaired};
+use keyless_api::shares::{RemoteWallet, Repaired};
 use maud::{Markup, html};
 use serde_json::json;
 
@@ -10,7 +11,9 @@ use super::{fingerprint_field, pasted_lines};
 use crate::markup::icon::Icon;
 use crate::markup::{card, empty, hidden};
 use crate::node::{CallError, CallResult, ErrorKind};
+use crate::outcome::Outcome;
 use crate::page::Page;
+use crate::pages::all_wallets::{self, NEW_SHARES, names, remaining};
 use crate::pages::members::new_epoch;
 use crate::pages::setup;
 use crate::view::layout;
@@ -20,10 +23,17 @@ pub const PATH: &str = "/recovery/takeover";
 pub const OWN_SHARE: &str = "/recovery/share";
 
 pub async fn show(page: Page) -> Response {
+    let open = remaining(&page, Action::Recover, None).await.unwrap_or_default();
     let content = page.rpc.get::<OwnInfo>("getcosignerinfo").await.map(|own| {
         html! {
-            p.lead { "This machine takes the place of a member. It may have the same name." }
+            p.lead { "This machine takes the place of a member, in all of its wallets. It may have the same name." }
             div.narrow.stack {
+                @if !open.is_empty() {
+                    div #unfinished { (card("A recovery is unfinished", html! {
+                        p { "This node has not taken its place in " (names(&open)) " yet." }
+                        (continue_form(&page))
+                    })) }
+                }
                 div #codes { (card("1. Send your code to the members that stay", setup::own_code(&page, &own))) }
                 @if own.listening {
                     div #lines { (card("2. Enter their answers", page.post(PATH, "stack", html! {
@@ -32,7 +42,7 @@ pub async fn show(page: Page) -> Response {
                             small { "Each of them opens Recovery, chooses \"Replace a member\", and gets a line to send you." }
                             textarea.mono name="lines" rows="6" required spellcheck="false" { (page.typed("lines")) }
                         }
-                        (fingerprint_field(&page, "The wallet's fingerprint"))
+                        (fingerprint_field(&page, "The fingerprint of their lines"))
                         button.primary { "Take the place" }
                     }))) }
                 }
@@ -42,24 +52,34 @@ pub async fn show(page: Page) -> Response {
     layout::page(&page, "Take a member's place", content).await
 }
 
-/// Leads to the next steps, also if the repair waits for approvals. Other errors lead back to the form.
-async fn finish(mut page: Page, form: &str, wallet: &str, repaired: CallResult<Repaired>) -> Response {
-    let goes_on = repaired.as_ref().err().is_none_or(|error| error.kind == ErrorKind::AwaitingApproval);
-    // The wallet may still be scanning the chain.
+/// Continues with the lines that the node has stored.
+pub fn continue_form(page: &Page) -> Markup {
+    page.post(PATH, "", html! { button.small { "Continue the recovery" } })
+}
+
+/// Makes the next page show a wallet, unless that is still scanning the chain.
+pub(super) async fn open_if_loaded(page: &mut Page, wallet: &str) {
     if page.rpc.loaded_wallets().await.is_ok_and(|loaded| loaded.iter().any(|name| name == wallet)) {
         page.rpc.wallet = Some(wallet.to_owned());
     }
-    page.finish(
-        if goes_on { super::PATH } else { form },
-        repaired.map(|new| new_epoch(new.epoch, &new.outcome.warnings)),
-    )
 }
 
-pub async fn submit(page: Page) -> Response {
-    let params = json!([pasted_lines(page.form.get("lines")), page.form.get("fingerprint")]);
-    let repaired = page.rpc.for_wallet(None).call::<Recovered>("recovershare", params).await;
-    let wallet = repaired.as_ref().map(|result| result.wallet.clone()).unwrap_or_default();
-    finish(page, PATH, &wallet, repaired.map(|result| result.repair)).await
+/// Leads to the next steps, unless every wallet has failed.
+pub async fn submit(mut page: Page) -> Response {
+    let params = match page.form.find("lines") {
+        Some(lines) => json!([pasted_lines(lines), page.form.get("fingerprint")]),
+        None => json!([]),
+    };
+    let progress: Progress = match page.rpc.for_wallet(None).call("recoverallwallets", params).await {
+        Ok(progress) => progress,
+        Err(error) => return page.finish(PATH, Err(error)),
+    };
+    let outcome = all_wallets::outcome(&progress, NEW_SHARES);
+    let Some(row) = progress.wallets.iter().find(|row| row.state != State::Failed) else {
+        return page.finish(PATH, Ok(Outcome { notices: outcome.notices, ..page.retyped() }));
+    };
+    open_if_loaded(&mut page, &row.wallet).await;
+    page.finish(super::PATH, Ok(outcome))
 }
 
 pub async fn show_own(page: Page) -> Response {
@@ -88,15 +108,21 @@ async fn own_places(page: &Page) -> CallResult<Markup> {
     })
 }
 
-pub async fn recover_own(page: Page) -> Response {
+/// Leads to the next steps, also if the repair waits for approvals. Other errors lead back to the form.
+pub async fn recover_own(mut page: Page) -> Response {
     let wallet = page.form.verbatim("recovered").to_owned();
     let params = json!([wallet, page.form.get("lost"), page.form.get("fingerprint")]);
-    let repaired = page.rpc.for_wallet(None).call("repairshare", params).await.map_err(|error| {
+    let repaired = page.rpc.for_wallet(None).call::<Repaired>("repairshare", params).await.map_err(|error| {
         // The node's message shows the reported fingerprint, which would invite copying it.
         if error.kind != ErrorKind::FingerprintMismatch {
             return error;
         }
         CallError::invalid("The members report another fingerprint. Have an operator read out all 16 digits again.")
     });
-    finish(page, OWN_SHARE, &wallet, repaired).await
+    let goes_on = repaired.as_ref().err().is_none_or(|error| error.kind == ErrorKind::AwaitingApproval);
+    open_if_loaded(&mut page, &wallet).await;
+    page.finish(
+        if goes_on { super::PATH } else { OWN_SHARE },
+        repaired.map(|new| new_epoch(new.epoch, &new.outcome.warnings)),
+    )
 }

@@ -13,7 +13,7 @@ use crate::context::parts::{Replication, Transport};
 use crate::env::sleep;
 use crate::error::facts::FactError;
 use crate::protocol::replication::authors::is_author;
-use crate::protocol::replication::{freezes, suspensions};
+use crate::protocol::replication::{freezes, retirement, suspensions};
 use crate::session::channel::{Received, Session};
 use crate::session::clock::slowest_transfer;
 use crate::session::table::SessionKind;
@@ -230,6 +230,7 @@ impl Pull<'_> {
         }
         freezes::on_facts(self.cx.publishing(), &share_state, &page.facts);
         suspensions::recover(self.cx, &share_state, &page.facts)?;
+        retirement::recover(self.cx, &share_state, &page.facts)?;
         merge(self.cx.host, &share_state, &page.facts)?;
         Ok((range, page.resume_after))
     }

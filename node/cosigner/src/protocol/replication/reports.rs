@@ -24,6 +24,17 @@ pub(crate) fn own_report<T: Report>(me: MemberId, share_state: &EpochState) -> O
     reports(share_state.facts()).remove(&me)
 }
 
+/// Whether a fact is a report that this member has signed, and is later than the one that it has stored.
+pub(super) fn is_own_news(me: MemberId, share_state: &EpochState, fact: &Fact) -> Result<bool, FactError> {
+    if fact.author != me || fact.topic != Topic::WARNING {
+        return Ok(false);
+    }
+    let wallet = share_state.wallet();
+    let position = fact.position(&wallet);
+    let held = share_state.facts().by_author(fact.topic, &fact.subject, &me)?;
+    Ok(held.is_none_or(|held| held.position(&wallet) < position) && fact.has_valid_signature(&position.id))
+}
+
 /// `None` withdraws the report.
 pub(crate) fn publish_report<T: Report>(
     cx: Publishing<'_>,

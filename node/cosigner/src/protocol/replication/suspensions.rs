@@ -12,7 +12,7 @@ use crate::error::facts::FactError;
 use crate::error::state::StateError;
 use crate::protocol::replication::freezes::audit_entry;
 use crate::protocol::replication::publish;
-use crate::protocol::replication::reports::{has_other_operators, own_report, publish_report};
+use crate::protocol::replication::reports::{has_other_operators, is_own_news, own_report, publish_report};
 use crate::protocol::reshare::running;
 use crate::share::epoch::EpochState;
 use crate::share::warnings::decode;
@@ -67,14 +67,9 @@ pub(crate) fn publish_own(cx: Publishing<'_>, share_state: &EpochState) -> Resul
 /// Suspends the members that this member's own facts name, if those facts are new here. The caller stores the facts afterwards, so
 /// a stored fact that names a member who is not suspended is older than a resumption.
 pub(super) fn recover(cx: Replication<'_>, share_state: &EpochState, facts: &[Fact]) -> Result<(), FactError> {
-    let wallet = share_state.wallet();
     for fact in facts.iter().filter(|fact| fact.author == cx.me() && fact.topic == Topic::WARNING) {
-        let (named, position) = (named_in(fact), fact.position(&wallet));
-        let held = share_state.facts().by_author(fact.topic, &fact.subject, &fact.author)?;
-        if named.is_empty()
-            || held.is_some_and(|held| held.position(&wallet) >= position)
-            || !fact.has_valid_signature(&position.id)
-        {
+        let named = named_in(fact);
+        if named.is_empty() || !is_own_news(cx.me(), share_state, fact)? {
             continue;
         }
         for (member, reason) in named {

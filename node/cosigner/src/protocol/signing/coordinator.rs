@@ -304,7 +304,13 @@ impl Request<'_> {
         let result = self.rounds(&mut selection, &allowed).await;
         let result = result.map_err(|error| self.name_lag(self.name_outdated(self.or_collision(error))));
         match &result {
-            Ok(_) => self.coins.borrow_mut().iter_mut().for_each(ReservedCoins::signed),
+            Ok(_) => {
+                self.coins.borrow_mut().iter_mut().for_each(ReservedCoins::signed);
+                // A message has no replicated record, from which the other operators would learn that it is signed.
+                if self.checked.txid.is_none() && self.is_last_chunk {
+                    self.withdraw_questions(&selection);
+                }
+            }
             Err(error) => {
                 authorize::failed(self.cx.chain, self.share_state, &allowed, error);
                 if matches!(error, QuorumError::CoinTaken(_)) && !self.terms.last_draw {

@@ -1,25 +1,37 @@
-//! The change of a registered multisig is no payment, if only that multisig's coins are spent.
+//! Registered multisigs: which are accepted, when their change is no payment, and how they reach every member's backups.
 
 use bitcoin::bip32::{Xpriv, Xpub};
 use bitcoin::secp256k1::SECP256K1;
 use bitcoin::{Network, OutPoint, Psbt, ScriptBuf};
+use keyless_rpc::wallet::backend::WarningKind;
 use miniscript::psbt::PsbtExt;
 use miniscript::{DefiniteDescriptorKey, Descriptor, DescriptorPublicKey};
 use serde_json::{Value, json};
 
-use crate::support::office::Office;
+use crate::backup::restore::lose;
+use crate::policy::warnings::{appears, ends, shown};
+use crate::support::office::{Office, a_while};
 use crate::support::transactions::{foreign_coin, sat, spend, stranger};
 
 const COIN: u64 = 100_000_000;
 const PAYMENT: u64 = 1_000_000;
 const CHANGE: u64 = COIN - PAYMENT - 1_000;
 
-/// A 2-of-2 of the quorum and an outside key.
-pub async fn multisig(office: &Office) -> Descriptor<DescriptorPublicKey> {
+/// The key of the wallet's descriptor that starts with `function`.
+async fn own_key(office: &Office, function: &str) -> String {
     let listed = office.call(0, "listdescriptors", json!([])).await;
     let mut texts = listed["descriptors"].as_array().unwrap().iter().map(|row| row["desc"].as_str().unwrap());
-    let own = texts.find_map(|text| Some(text.strip_prefix("wpkh(")?.split_once("/0/*")?.0)).unwrap();
-    let outside = Xpub::from_priv(SECP256K1, &Xpriv::new_master(Network::Regtest, &[7; 32]).unwrap());
+    texts.find_map(|text| Some(text.strip_prefix(function)?.split_once("/0/*")?.0)).unwrap().to_owned()
+}
+
+fn outside_key() -> Xpub {
+    Xpub::from_priv(SECP256K1, &Xpriv::new_master(Network::Regtest, &[7; 32]).unwrap())
+}
+
+/// A 2-of-2 of the quorum and an outside key.
+pub async fn multisig(office: &Office) -> Descriptor<DescriptorPublicKey> {
+    let own = own_key(office, "wpkh(").await;
+    let outside = outside_key();
     format!("wsh(sortedmulti(2,{own}/<0;1>/*,{outside}/<0;1>/*))").parse().unwrap()
 }
 
@@ -62,5 +74,68 @@ async fn only_the_change_branch_of_a_registered_multisig_that_pays_alone_is_chan
 
     let signed: Psbt = office.call(0, "walletprocesspsbt", payment).await["psbt"].as_str().unwrap().parse().unwrap();
     assert_eq!(signed.inputs[0].partial_sigs.len(), 1);
+    office.0.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn only_descriptors_that_the_quorum_can_sign_for_are_registered() {
+    let office = Office::new(["sign"; 3]).await;
+    let ecdsa = own_key(&office, "wpkh(").await;
+    let schnorr = own_key(&office, "tr(").await;
+    let outside = outside_key();
+    let engine = office.0.nodes[0].manager.core().unwrap().chain().scripts();
+    let register = async |text: &str, cross_scheme: bool| {
+        let text = format!("{text}#{}", miniscript::descriptor::checksum::desc_checksum(text).unwrap());
+        assert!(engine.inspect(&text).is_ok(), "Core reads {text}");
+        let policy = json!({"descriptors": [text], "cross_scheme": cross_scheme, "rules": []});
+        office.try_call(0, "setsigningpolicy", json!([policy])).await
+    };
+    let both = format!("{ecdsa}/<0;1>/*,{outside}/<0;1>/*");
+    let crossing = format!("wsh(multi(2,{schnorr}/<0;1>/*,{outside}/<0;1>/*))");
+    for (text, cause) in [
+        (format!("tr(musig({schnorr}/<0;1>/*,{outside}/<0;1>/*))"), "musig()"),
+        (format!("wsh(or_d(multi(2,{both}),and_v(v:pkh({ecdsa}/<2;3>/*),older(5))))"), "other branches"),
+        (format!("wsh(sortedmulti(2,{both},{ecdsa}/<0;1>/*))"), "one key twice"),
+        (crossing.clone(), "cross_scheme"),
+    ] {
+        assert!(register(&text, false).await.unwrap_err().message.contains(cause), "{text}");
+    }
+    let in_two_leaves =
+        format!("tr({outside}/<2;3>/*,{{multi_a(2,{schnorr}/<0;1>/*,{outside}/<0;1>/*),pk({schnorr}/<0;1>/*)}})");
+    register(&in_two_leaves, false).await.unwrap();
+    register(&crossing, true).await.unwrap();
+    assert_eq!(shown(&office.0.nodes[0], WarningKind::DescriptorUnsignable).await, []);
+    // A descriptor that is in force stays, with a warning.
+    register(&crossing, false).await.unwrap();
+    assert!(appears(&office.0.nodes[0], WarningKind::DescriptorUnsignable).await.message.contains("cross_scheme"));
+    office.0.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn a_repaired_member_backs_up_the_others_descriptor_but_does_not_register_it() {
+    let mut office = Office::new(["sign"; 3]).await;
+    let multisig = multisig(&office).await.to_string();
+    let policy = json!({"descriptors": [multisig], "rules": [{"name": "all", "action": "sign"}]});
+    office.call(0, "recordpapershare", json!([0])).await;
+    for member in 0..3 {
+        office.set_policy(member, policy.clone()).await;
+    }
+    assert_eq!(office.call(0, "getquoruminfo", json!([])).await["paper_outdated"], true);
+    office.call(0, "recordpapershare", json!([0])).await;
+    assert_eq!(office.call(0, "getquoruminfo", json!([])).await["paper_outdated"], false);
+
+    let node = lose(office.0.nodes.remove(2), &office.0.chain, &office.0.hub).await;
+    node.manager.repair_share("w", None).await.unwrap();
+    office.0.nodes.push(node);
+    a_while().await;
+    assert_eq!(appears(&office.0.nodes[2], WarningKind::DescriptorUnregistered).await.members.len(), 2);
+    assert_eq!(office.call(2, "getsigningpolicy", json!([])).await["policy"]["descriptors"], Value::Null);
+    let file = office.0.nodes[2].dir.path().join("repaired.bak");
+    office.0.nodes[2].wallet("w").backup(&file).await.unwrap();
+    // Without the facts' copies, which readers of a backup ignore.
+    let row = [b"\x16registered-descriptors".as_slice(), &postcard::to_stdvec(&multisig).unwrap()].concat();
+    assert!(std::fs::read(&file).unwrap().windows(row.len()).any(|window| window == row));
+    office.set_policy(2, policy).await;
+    ends(&office.0.nodes, WarningKind::DescriptorUnregistered).await;
     office.0.shutdown().await;
 }

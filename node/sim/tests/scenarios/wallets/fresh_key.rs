@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bitcoin::bip32::{Xpriv, Xpub};
 use bitcoin::secp256k1::Secp256k1;
-use bitcoin::{Amount, Network, OutPoint, ScriptBuf};
+use bitcoin::{Address, Amount, Network, OutPoint, Psbt, ScriptBuf};
 use keyless_rpc::error::{RpcError, explain};
 use keyless_rpc::wallet::backend::{Wallets, WarningKind};
 use keyless_sim::assert_cause;
@@ -13,13 +13,17 @@ use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, Node, fund, until};
 use keyless_sim::rpc::Client;
 use keyless_wallet::errors::{CreateError, InvalidQuorum, RetirementError};
+use miniscript::psbt::PsbtExt as _;
 use serde_json::{Value, json};
 use tss_wallet::wallet::keychain::AddressType;
 
+use crate::backup::restore::{lose, restore};
+use crate::policy::descriptors::{first_of, multisig};
 use crate::policy::warnings::{appears, ends, peer_id, shown};
 use crate::replication::answers::deposit;
 use crate::support::office::{Office, a_while, supplier};
 use crate::support::scripted_member::spend;
+use crate::support::transactions;
 
 /// 1 BTC a day.
 fn limited(action: &str, loosening_delay: u64) -> Value {
@@ -148,6 +152,74 @@ async fn a_successor_knows_what_its_predecessor_has_paid() {
     assert_eq!(statement["csv"].as_str().unwrap().matches("Move to wallet new").count(), 1, "{statement}");
     let frozen = call(&office, 2, "freezewallet", json!(["theft"])).await;
     assert!(frozen["warnings"][0].as_str().unwrap().contains("successor \"new\" is not frozen"), "{frozen}");
+    office.0.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn one_report_links_two_wallets_and_only_a_threshold_supersedes_the_old_one() {
+    let office = two_wallets(limited("sign", 0), &[0]).await;
+    let info = async |member: usize| call(&office, member, "getquoruminfo", json!([])).await;
+    appears(&office.0.nodes[2], WarningKind::RetiredElsewhere).await;
+    assert_eq!(info(2).await["relatives"], json!([{"wallet": "new", "relation": "successor", "loaded": true}]));
+    let of_new = office.user(2, "operator").for_wallet("new").call("getquoruminfo", json!([])).await.unwrap();
+    assert_eq!(of_new["relatives"], json!([{"wallet": "w", "relation": "predecessor", "loaded": true}]));
+    assert_eq!(info(0).await["superseded_by"], "new");
+    assert_eq!(info(2).await["superseded_by"], Value::Null);
+
+    call(&office, 1, "retirewallet", json!(["new"])).await;
+    a_while().await;
+    assert_eq!(info(2).await["superseded_by"], "new");
+    let refusal = try_call(&office, 2, "movecoins", json!([])).await.unwrap_err();
+    assert!(refusal.message.contains("no successor on this member"), "{refusal}");
+
+    call(&office, 2, "suspendcosigner", json!([office.peer(1).to_string()])).await;
+    assert_eq!(info(2).await["superseded_by"], Value::Null);
+    office.0.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn books_of_a_successor_include_its_predecessor_or_say_that_they_do_not() {
+    let office = two_wallets(limited("sign", 0), &[0, 1]).await;
+    // Member 2 has not retired the wallet.
+    let on_new = async |method: &str, params: Value| {
+        office.user(2, "operator").for_wallet("new").call(method, params).await.unwrap()
+    };
+    let paid = call(&office, 0, "sendtoaddress", json!([supplier(), 0.5, "INV-8"])).await;
+    mine(&office.0.chain);
+    call(&office, 0, "movecoins", json!([])).await;
+    mine(&office.0.chain);
+    a_while().await;
+    let listed = async |mut options: Value| {
+        options["predecessors"] = json!(true);
+        let mut history = on_new("listhistory", json!([options])).await;
+        assert_eq!(history["warnings"], Value::Null);
+        history["transactions"].take().as_array().unwrap().clone()
+    };
+    let found = listed(json!({"search": "INV-8"})).await;
+    assert_eq!(Vec::from_iter(found.iter().map(|row| (&row["txid"], &row["wallet"]))), [(&paid, &json!("w"))]);
+    assert_eq!(listed(json!({"category": "send"})).await, found);
+    let moves = listed(json!({"category": "move"})).await;
+    assert_eq!(Vec::from_iter(moves.iter().map(|row| &row["category"])), ["move", "move"]);
+    assert_eq!([&moves[0]["moved_from"], &moves[1]["moved_to"]], ["w", "new"]);
+    assert!(listed(json!({"category": "receive"})).await.iter().all(|row| row["wallet"] == "w"));
+    for (skip, row) in listed(json!({})).await.into_iter().enumerate() {
+        assert_eq!(listed(json!({"count": 1, "skip": skip})).await, [row]);
+    }
+
+    let statement = on_new("exporthistory", json!({"predecessors": true})).await;
+    assert_eq!(statement["closing_balance"], on_new("getbalance", json!([])).await);
+    let rows = statement["csv"].as_str().unwrap().lines().map(|row| Vec::from_iter(row.split(',')));
+    let types = Vec::from_iter(rows.map(|cells| format!("{} {}", cells[2], cells[8].trim_matches('"'))));
+    assert_eq!(types[types.len() - 5..], ["send w", "fee w", "move w", "fee w", "move new"]);
+
+    let is_told = |result: &Value| result["warnings"].to_string().contains(r#"leaves out the predecessor \"w\""#);
+    let history = on_new("listhistory", json!([])).await;
+    assert!(is_told(&history) && history["transactions"][0]["category"] == "receive", "{history}");
+    let statement = on_new("exporthistory", json!([])).await;
+    assert!(is_told(&statement) && statement["csv"].as_str().unwrap().lines().count() == 2, "{statement}");
+    call(&office, 2, "unloadwallet", json!([])).await;
+    assert!(is_told(&on_new("listhistory", json!({"predecessors": true})).await));
+    assert!(is_told(&on_new("exporthistory", json!({"predecessors": true})).await));
     office.0.shutdown().await;
 }
 
@@ -302,5 +374,59 @@ async fn renewal_takes_the_oldest_due_coins_and_counts_only_its_fee() {
         assert_eq!(counts(&call(&office, 0, "renewcoins", options).await), expected);
     }
     assert_eq!(try_call(&office, 0, "renewcoins", json!({"within": -1})).await.unwrap_err().code, -8);
+    office.0.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn a_restored_member_relearns_its_retirement_without_loosening_its_policy() {
+    let mut office = two_wallets(limited("sign", 0), &[]).await;
+    let backups = tempfile::tempdir().unwrap();
+    let file = backups.path().join("w.bak");
+    office.0.nodes[0].wallet("w").backup(&file).await.unwrap();
+    for member in 0..3 {
+        call(&office, member, "retirewallet", json!(["new"])).await;
+    }
+    a_while().await;
+    let node = lose(office.0.nodes.remove(0), &office.0.chain, &office.0.hub).await;
+    restore(&node, &file, false).await.unwrap();
+    office.0.nodes.insert(0, node);
+    appears(&office.0.nodes[0], WarningKind::RetirementUnconfirmed).await;
+    a_while().await;
+    assert!(try_call(&office, 0, "getnewaddress", json!([])).await.unwrap_err().message.contains("successor \"new\""));
+    assert!(try_call(&office, 0, "movecoins", json!([])).await.unwrap_err().message.contains("Run retirewallet first"));
+    call(&office, 0, "retirewallet", json!([""])).await;
+    ends(&office.0.nodes, WarningKind::RetirementUnconfirmed).await;
+    a_while().await;
+    call(&office, 0, "getnewaddress", json!([])).await;
+    office.0.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn a_multisigs_coins_are_named_at_a_retirement_and_stay_under_the_limit() {
+    let office = Office::new(["sign"; 3]).await;
+    let multisig = multisig(&office).await;
+    let own_coin = office.deposit(&[10_000]).await[0];
+    let own_change = office.call(0, "getrawchangeaddress", json!([])).await;
+    let own_change = own_change.as_str().unwrap().parse::<Address<_>>().unwrap().assume_checked().script_pubkey();
+    let receiving = first_of(&multisig, 0);
+    let deposit = transactions::spend(&[transactions::foreign_coin(1)], &[(&receiving.script_pubkey(), 900_000_000)]);
+    office.0.chain.mine_only(std::slice::from_ref(&deposit));
+    let coin = OutPoint::new(deposit.compute_txid(), 0);
+    let mut policy = limited("sign", 0);
+    policy[0]["descriptors"] = json!([multisig.to_string()]);
+    office.0.nodes[0].create("new").await.unwrap();
+    back_up(&office.0.nodes[0], "new").await;
+    call(&office, 0, "setsigningpolicy", policy).await;
+    assert!(call(&office, 0, "retirewallet", json!(["new"])).await["warnings"].to_string().contains("multisig"));
+    appears(&office.0.nodes[0], WarningKind::RetiredHasDescriptors).await;
+
+    let successor = office.0.nodes[0].wallet("new").new_address("", AddressType::Bech32).await.unwrap().script_pubkey();
+    for (coins, to) in [(&[coin][..], &successor), (&[coin, own_coin], &successor), (&[coin, own_coin], &own_change)] {
+        let mut psbt = Psbt::from_unsigned_tx(transactions::spend(coins, &[(to, 899_990_000)])).unwrap();
+        psbt.inputs[0].witness_utxo = Some(deposit.output[0].clone());
+        psbt.update_input_with_descriptor(0, &receiving).unwrap();
+        let said = call(&office, 0, "testsigningpolicy", json!([psbt.to_string()])).await;
+        assert!(said["reason"].as_str().is_some_and(|reason| reason.contains("above its limit")), "{said}");
+    }
     office.0.shutdown().await;
 }

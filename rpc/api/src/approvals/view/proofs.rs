@@ -22,6 +22,11 @@ pub(super) fn purpose_of_text(request: &Request) -> Purpose {
 
 pub(super) fn banner(request: &Request, purpose: Purpose) -> Option<(Level, &'static str)> {
     match purpose {
+        _ if request.foreign_address => Some((
+            Level::Caution,
+            "The address is not this wallet's own, but has one of its keys. Others may control it alone, and any proven \
+             coins may be theirs. The signature vouches for the text, and moves no coin.",
+        )),
         Purpose::AddressProof => {
             Some((Level::Information, "This signs the text in the name of the address. It moves no coin."))
         }

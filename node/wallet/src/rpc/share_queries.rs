@@ -1,0 +1,120 @@
+//! The queries of `keyless-api` that the wallet manager answers. They work on shares, so a wallet need not be loaded.
+
+use std::collections::BTreeSet;
+
+use keyless_api::all_wallets::{
+    Approve, Freeze, Freezing, HeldShare, HeldShares, OpenReplacement, OpenedReplacement, ReadPlans, Refresh,
+    StorePlan, Suspend,
+};
+use keyless_cosigner::peer_name;
+use keyless_cosigner::schema::approval::Answer;
+use keyless_cosigner::share::changes::Goal;
+use keyless_rpc::error::{Reason, RpcError};
+use keyless_rpc::wallet::backend::{Asked, ReplacementRequest, Wallets as _};
+use tss_wallet::MemberId;
+
+use crate::health::members::Members;
+use crate::manager::{WalletManager, plans};
+use crate::quorum::{Keys, Quorum, parse_member};
+use crate::rpc::blocking;
+use crate::rpc::wallets::{run, share_of};
+use crate::{approvals, freeze, membership};
+
+pub(super) async fn answer(manager: &WalletManager, asked: &mut Asked) {
+    let env = &manager.node.env;
+
+    let list = async |HeldShares { former }| {
+        Ok(run(manager, async move |this| Ok::<_, RpcError>(held_shares(this, former.as_deref()))).await?)
+    };
+    asked.on(list).await;
+
+    let stop = async |Freeze { wallet, reason }| {
+        let keys = share_of(manager, &wallet)?;
+        let frozen = blocking(env, async move || {
+            let warnings = freeze::freeze(&keys, &reason).await;
+            Ok(Freezing { others_can_sign: freeze::others_can_sign(&keys), warnings })
+        });
+        Ok(frozen.await?)
+    };
+    asked.on(stop).await;
+
+    let suspend = async |Suspend { wallet, member, reason }| {
+        let keys = share_of(manager, &wallet)?;
+        Ok(blocking(env, async move || Ok(membership::suspend(&keys, &wallet, &member, reason.as_deref())?)).await?)
+    };
+    asked.on(suspend).await;
+
+    let open_replacement = async |OpenReplacement { wallet, lost, by }| {
+        let keys = share_of(manager, &wallet)?;
+        let opened = blocking(env, async move || Ok(membership::open_replacement(&keys, &lost, &by)?));
+        let ReplacementRequest { id, is_approved, warning } = opened.await?;
+        Ok(OpenedReplacement { id, is_approved, warning })
+    };
+    asked.on(open_replacement).await;
+
+    let approve = async |Approve { wallet, id }| {
+        let keys = share_of(manager, &wallet)?;
+        Ok(blocking(env, async move || Ok(approvals::answer_for_share(None, &keys, &id, &Answer::Approved)?)).await?)
+    };
+    asked.on(approve).await;
+
+    let refresh = async |Refresh { wallet }| {
+        if let Some(loaded) = manager.get(&wallet) {
+            return Ok(loaded.refresh_shares().await?.warnings);
+        }
+        let keys = share_of(manager, &wallet)?;
+        Ok(blocking(env, async move || Ok(membership::change(&keys, &wallet, Goal::Refresh).await?.warnings)).await?)
+    };
+    asked.on(refresh).await;
+
+    let read_plans = async |ReadPlans| {
+        Ok(run(manager, async |this| Ok::<_, RpcError>(plans::read(&this.node.options.files))).await?)
+    };
+    asked.on(read_plans).await;
+
+    let store_plan = async |plan: StorePlan| {
+        let stored = run(manager, async move |this| {
+            let _changing = this.member.lock_changes().await;
+            plans::store(&this.node.options.files, plan).map_err(|error| {
+                let message = format!(
+                    "Error: the list of remaining wallets could not be stored ({error}). Check the disk, and repeat the call"
+                );
+                RpcError::wallet(message).because(Reason::StorageFailed)
+            })
+        });
+        Ok(stored.await?)
+    };
+    asked.on(store_plan).await;
+}
+
+fn held_shares(manager: &WalletManager, former: Option<&str>) -> Vec<HeldShare> {
+    let names = manager.list().into_iter().chain(manager.unloaded_shares());
+    let shares = Vec::from_iter(names.filter_map(|name| Some((share_of(manager, &name).ok()?, name))));
+    let mut peers = manager.member.allowed();
+    peers.extend(former.and_then(parse_member));
+    for (Keys { share_state, .. }, _) in &shares {
+        peers.extend(share_state.members().iter().copied().chain(share_state.suspended()));
+    }
+    shares.into_iter().map(|(keys, name)| held_share(manager, &keys, name, &peers)).collect()
+}
+
+/// `peers` are those that may be former members.
+fn held_share(manager: &WalletManager, keys: &Keys, wallet: String, peers: &BTreeSet<MemberId>) -> HeldShare {
+    let share_state = &keys.share_state;
+    let has_left = |peer: &&MemberId| share_state.index_of(peer).is_none() && share_state.is_or_was_member(peer);
+    HeldShare {
+        epoch: share_state.epoch().0.into(),
+        fingerprint: share_state.public().fingerprint(),
+        members: share_state.members().iter().map(peer_name).collect(),
+        former_members: peers.iter().filter(has_left).map(peer_name).collect(),
+        suspended: share_state.suspended().iter().map(peer_name).collect(),
+        is_loaded: manager.loaded(&wallet).is_some(),
+        is_embedded: matches!(keys.quorum, Quorum::Embedded(_)),
+        is_frozen: share_state.freezes().record().is_frozen(),
+        is_encrypted: share_state.secret().is_encrypted(),
+        is_locked: share_state.share().is_none(),
+        is_removed: Members::of(keys, None).is_removed,
+        is_unconfirmed: share_state.is_unconfirmed(),
+        wallet,
+    }
+}

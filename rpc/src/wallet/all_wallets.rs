@@ -1,0 +1,141 @@
+//! The methods that act on all of this node's wallets at once, loaded or not.
+//!
+//! [`scope`] decides which wallets an action needs. A failure in one wallet does not stop the others, and repeating a call
+//! continues it.
+
+mod refresh;
+mod replace;
+mod report;
+mod restore;
+mod scope;
+mod stop;
+
+use keyless_api::all_wallets::{Action, Remaining};
+use keyless_api::named;
+
+use self::scope::Scope;
+pub(super) use self::scope::Task;
+use super::select;
+use crate::args::Args;
+use crate::backend::Ctx;
+use crate::declaration::prelude::*;
+use crate::error::{Explained, RpcError};
+
+pub(super) const METHODS: &[Declaration] = &[
+    own("freezeallwallets", Approver, Quick, answer!(stop::freezeallwallets))
+        .about(&[
+            "Stops all signing in all of this node's wallets, on every member.",
+            "It acts as freezewallet in each wallet, also if that is locked or unloaded. A wallet is \"waiting\" while \
+             the members that have not confirmed the freeze are enough to sign.",
+        ])
+        .params(params![req("reason", Kind::Str, "A note that all members see. It is cut to 500 characters.").text(),])
+        .examples(&[r#"["unknown payments"]"#]),
+    own("unfreezeallwallets", Administrator, Quick, answer!(stop::unfreezeallwallets)).about(&[
+        "Lifts the freeze of all wallets on this member.",
+        "It acts as unfreezewallet in each frozen wallet.",
+    ]),
+    own("suspendinallwallets", Administrator, Quick, answer!(stop::suspendinallwallets))
+        .about(&[
+            "Suspends a member in all of this node's wallets.",
+            "It acts as suspendcosigner in each wallet of which that is or was a member, also if the wallet is locked \
+             or unloaded. The other members decide for themselves.",
+        ])
+        .params(params![
+            req("member", Kind::Str, "The peer ID or name of the member to suspend.").text(),
+            opt("reason", Kind::Str, "A note that all members see, the suspended one included.").text().default("\"\""),
+        ])
+        .examples(&[r#"["carol","laptop stolen"]"#]),
+    own("resumeinallwallets", Administrator, Quick, answer!(stop::resumeinallwallets))
+        .about(&["Ends this node's suspension of a member in all wallets."])
+        .params(params![req("member", Kind::Str, "The peer ID or name of the suspended member.").text(),])
+        .examples(&[r#"["carol"]"#]),
+    own("replaceinallwallets", Administrator, Quick, answer!(replace::replaceinallwallets))
+        .about(&[
+            "Suspends a member in all wallets, and approves that a new machine takes its places.",
+            "Call this on every member that stays, and give each line to the new machine's operator, for \
+             recoverallwallets. It acts as replacemember in each wallet. The member is also suspended in a wallet in \
+             which it cannot be replaced. The call may be repeated.",
+        ])
+        .params(super::replacing::REPLACEMENT)
+        .examples(&[r#"["carol","<code>","<fingerprint>"]"#]),
+    own("recoverallwallets", Administrator, Waits, answer!(replace::recoverallwallets))
+        .about(&[
+            "Takes the place of a replaced member in all wallets that the others offer.",
+            "Call this on the new machine, after setupcosigner. It acts as recovershare for each wallet of the lines. \
+             The node remembers the remaining wallets for a week, and a call without arguments continues with them.",
+        ])
+        .params(params![
+            opt("lines", Kind::Arr, "The line from replaceinallwallets of each member that stays.")
+                .oneline("[\"line\",...]")
+                .contents(STRINGS),
+            opt("fingerprint", Kind::Str, "The fingerprint of a line, as its operator reads it out.").text(),
+        ])
+        .examples(&[r#"[["<line1>","<line2>"],"<fingerprint>"]"#, "[]"]),
+    own("refreshallwallets", Administrator, Waits, answer!(refresh::refreshallwallets)).about(&[
+        "Refreshes the shares of all of this node's wallets.",
+        "It acts as refreshshares in each wallet, so it outdates all backups. If wallets remain, also after a restart, \
+         another call within a day refreshes only those.",
+    ]),
+    own("restoreallwallets", Administrator, Waits, answer!(restore::restoreallwallets))
+        .about(&[
+            "Restores a member from the backups of its wallets.",
+            "It acts as restorewallet for each file, under the wallet's original name, and skips the wallets that this \
+             node has. A wallet that the connected members report remains until it is restored too, so first run \
+             setupcosigner and addcosigner.",
+        ])
+        .params(params![
+            req("files", Kind::Arr, "The paths, on the node's machine, of one backup for each wallet.")
+                .oneline("[\"file\",...]")
+                .contents(STRINGS),
+            opt("passphrase", Kind::Str, "Their passphrase. If they have several, repeat the call with each.").text(),
+            opt("force", Kind::Bool, "As in restorewallet, for when all machines are lost.").default("false"),
+        ])
+        .examples(&[r#"[["/mnt/backup/vault.bak","/mnt/backup/wages.bak"]]"#]),
+    own("listremainingwallets", Viewer, Quick, answer!(listremainingwallets))
+        .about(&[
+            "Lists the wallets that an action on all wallets still needs.",
+            "Without arguments, it has a row for each action that has begun and is not finished. With an action, it \
+             has that action's row, whether or not it has begun. The wallets to restore are those that the connected \
+             members report.",
+        ])
+        .params(params![
+            opt(
+                "action",
+                Kind::Str,
+                "One of freeze, unfreeze, suspend, resume, replace, recover, refresh, restore, unlock and encrypt."
+            )
+            .text(),
+            opt("member", Kind::Str, "For suspend, resume and replace: the member's peer ID or name.").text(),
+        ])
+        .examples(&["[]", r#"["suspend","carol"]"#]),
+];
+
+async fn listremainingwallets(ctx: Ctx, args: Args) -> Result<Vec<Remaining>, Explained> {
+    let member = args.opt_str(1)?.map(|member| select::member(&ctx, member)).transpose()?;
+    let scope = Scope::load(&ctx, member.as_deref()).await?;
+    let Some(action) = args.opt_str(0)?.map(named::<Action>) else { return scope.unfinished().await };
+    let needs_member = matches!(action, Action::Suspend | Action::Resume | Action::Replace);
+    if action == Action::Unknown || needs_member != member.is_some() {
+        let message = "Invalid action: give suspend, resume or replace with a member, or another action from \
+                       help listremainingwallets without one";
+        return Err(RpcError::invalid_parameter(message).into());
+    }
+    let task = Task { action, member: member.as_deref() };
+    Ok(vec![task.row(scope.remaining(task).await?)])
+}
+
+/// Names the other wallets that a task still needs, after a call has done it for one wallet.
+pub(super) async fn others_remaining(ctx: &Ctx, task: Task<'_>, wallet: &str) -> Option<String> {
+    let scope = Scope::load(ctx, task.member).await.ok()?;
+    // A wallet without a share says nothing about this member's other wallets.
+    scope.share(wallet)?;
+    let mut others = scope.remaining(task).await.ok()?;
+    others.retain(|other| other != wallet);
+    (!others.is_empty()).then(|| task.summary(&others))
+}
+
+/// The same as a warning that names the method for all wallets.
+pub(super) async fn left_out(ctx: &Ctx, task: Task<'_>, wallet: &str) -> Option<String> {
+    let summary = others_remaining(ctx, task, wallet).await?;
+    Some(format!("{summary} To cover all wallets, run {}.", task.command().first()?))
+}

@@ -1,0 +1,86 @@
+//! Restoring a member from the backups of all its wallets.
+
+use std::path::Path;
+
+use keyless_api::all_wallets::{Action, Progress, State};
+
+use super::report::Report;
+use super::scope::Scope;
+use crate::args::{self, Args};
+use crate::backend::Ctx;
+use crate::error::{Explained, RpcError};
+use crate::json::Value;
+use crate::wallet::backend::{BackupCheck, RestoreWallet, Wallets};
+
+const NO_BACKUP: &str =
+    "Other members report this node as a member of it. Restore its backup too, or ask them for a new share.";
+
+struct Backup<'a> {
+    file: &'a Path,
+    wallet: String,
+    member: String,
+}
+
+/// Reads all files before anything changes. An outdated backup passes, because it still has the member's identity.
+async fn identify<'a>(
+    node: &dyn Wallets,
+    files: &'a [Value],
+    passphrase: Option<&str>,
+) -> Result<Vec<Backup<'a>>, RpcError> {
+    let mut backups: Vec<Backup<'a>> = Vec::new();
+    for (index, file) in files.iter().enumerate() {
+        let invalid =
+            |why: &str| RpcError::invalid_parameter(format!("Invalid file {}: {why}. Nothing was restored", index + 1));
+        let file = Path::new(args::str_of(file)?);
+        let checked = node.verify_backup(file, passphrase).await.map_err(|error| invalid(&error.message))?;
+        let BackupCheck { wallet: Some(wallet), peerid: Some(member), .. } = checked else {
+            return Err(invalid(&checked.reason.unwrap_or_default()));
+        };
+        if backups.iter().any(|other| other.member != member) {
+            return Err(invalid("it is the backup of another member than file 1. Give only this member's backups"));
+        }
+        if backups.iter().any(|other| other.wallet == wallet) {
+            return Err(invalid(&format!("it is a second backup of the wallet \"{wallet}\". Give only the newest")));
+        }
+        backups.push(Backup { file, wallet, member });
+    }
+    if backups.is_empty() {
+        return Err(RpcError::invalid_parameter("Invalid files: give one backup for each wallet"));
+    }
+    Ok(backups)
+}
+
+pub(super) async fn restoreallwallets(ctx: Ctx, args: Args) -> Result<Progress, Explained> {
+    let passphrase = args.opt_str(1)?.filter(|passphrase| !passphrase.is_empty());
+    let force = args.opt_bool(2)?.unwrap_or(false);
+    let scope = Scope::load(&ctx, None).await?;
+    let node = scope.node.as_ref();
+    let own = node.cosigner_info()?.peerid;
+    let mut report = Report::default();
+    for Backup { file, wallet, member } in identify(node, args.arr(0)?, passphrase).await? {
+        let held = scope.share(&wallet).filter(|share| member == own && !(force && share.is_unconfirmed));
+        let warnings = match held.map(|share| share.is_loaded) {
+            Some(true) => Ok(Vec::new()),
+            // An earlier call may have ended between the restore and the load.
+            Some(false) => node.load(&wallet, Some(true)).await.map(|loaded| loaded.warnings),
+            None => {
+                let request = RestoreWallet {
+                    name: wallet.clone(),
+                    file: file.to_owned(),
+                    load_on_startup: Some(true),
+                    force,
+                    passphrase: passphrase.map(str::to_owned),
+                };
+                node.restore(request).await.map(|loaded| loaded.warnings)
+            }
+        };
+        report.add(&wallet, warnings.map_err(Explained::from));
+    }
+    // The node has the member's identity now, so the others tell it of the member's wallets.
+    for wallet in Scope::load(&ctx, None).await?.remaining(Action::Restore.into()).await? {
+        if !report.has(&wallet) {
+            report.open(&wallet, State::Failed, NO_BACKUP.to_owned(), None);
+        }
+    }
+    Ok(report.finish())
+}

@@ -1,0 +1,101 @@
+//! Freezing all wallets and suspending a member in them, and ending both.
+
+use futures::future::join_all;
+use keyless_api::all_wallets::{Action, Freeze, Freezing, Progress, State, Suspend};
+
+use super::report::Report;
+use super::scope::{Scope, Task};
+use crate::args::Args;
+use crate::backend::Ctx;
+use crate::error::{Explained, RpcError, code};
+use crate::wallet::backend::ask_node;
+use crate::wallet::select;
+
+const OTHERS_CAN_SIGN: &str = "This node is frozen, but the members that have not confirmed the freeze are enough to sign. \
+                               Ask their operators to freeze their wallets too.";
+
+pub(super) fn no_shares() -> Explained {
+    let message = "This node signs for no wallet. If it should, load the wallet with loadwallet";
+    RpcError::new(code::RPC_WALLET_NOT_FOUND, message).into()
+}
+
+pub(super) fn not_a_member(member: &str) -> Explained {
+    let message = format!("{member} is not a member of any wallet of this node. enumeratecosigners lists the members");
+    RpcError::invalid_address_or_key(message).into()
+}
+
+pub(super) async fn freezeallwallets(ctx: Ctx, args: Args) -> Result<Progress, Explained> {
+    let reason = args.str(0)?;
+    let scope = Scope::load(&ctx, None).await?;
+    // A wallet that is frozen here is frozen again, because other members may have lifted the freeze.
+    let shares = scope.covered(Action::Freeze.into());
+    if shares.is_empty() {
+        return Err(no_shares());
+    }
+    // All at once, so that no wallet signs while another waits for confirmations.
+    let mut freezes = Vec::new();
+    for share in &shares {
+        freezes.push(ask_node(scope.node.as_ref(), Freeze { wallet: share.wallet.clone(), reason: reason.to_owned() }));
+    }
+    let results = join_all(freezes).await;
+    let mut report = Report::default();
+    for (share, result) in shares.iter().zip(results) {
+        match result {
+            Ok(Freezing { others_can_sign: true, warnings }) => {
+                report.open(&share.wallet, State::Waiting, OTHERS_CAN_SIGN.to_owned(), None);
+                report.warn(&share.wallet, warnings);
+            }
+            result => report.add(&share.wallet, result.map(|frozen| frozen.warnings)),
+        }
+    }
+    Ok(report.finish())
+}
+
+pub(super) async fn unfreezeallwallets(ctx: Ctx, _args: Args) -> Result<Progress, Explained> {
+    let scope = Scope::load(&ctx, None).await?;
+    let mut report = Report::default();
+    for wallet in scope.remaining(Action::Unfreeze.into()).await? {
+        let result = scope.node.unfreeze(&wallet).await;
+        report.add(&wallet, result.map_err(Explained::from));
+    }
+    Ok(report.finish())
+}
+
+/// Suspends a member in every wallet, or resumes it if there is no reason. Returns the result for each.
+pub(super) async fn set_suspension(
+    scope: &Scope,
+    member: &str,
+    reason: Option<&str>,
+) -> Vec<(String, Result<(), Explained>)> {
+    let action = if reason.is_some() { Action::Suspend } else { Action::Resume };
+    let mut results = Vec::new();
+    // A suspension in force is repeated, because a crash may have come before it revoked the operator's approvals.
+    for share in scope.covered(Task::about(action, member)) {
+        let wallet = share.wallet.clone();
+        let query = Suspend { wallet: wallet.clone(), member: member.to_owned(), reason: reason.map(str::to_owned) };
+        results.push((wallet, ask_node(scope.node.as_ref(), query).await));
+    }
+    results
+}
+
+async fn change_suspension(ctx: &Ctx, member: &str, reason: Option<&str>) -> Result<Progress, Explained> {
+    let member = select::member(ctx, member)?;
+    let scope = Scope::load(ctx, Some(&member)).await?;
+    let results = set_suspension(&scope, &member, reason).await;
+    if results.is_empty() && scope.covered(Task::about(Action::Suspend, &member)).is_empty() {
+        return Err(not_a_member(&member));
+    }
+    let mut report = Report::default();
+    for (wallet, result) in results {
+        report.add(&wallet, result.map(|()| Vec::new()));
+    }
+    Ok(report.finish())
+}
+
+pub(super) async fn suspendinallwallets(ctx: Ctx, args: Args) -> Result<Progress, Explained> {
+    change_suspension(&ctx, args.str(0)?, Some(args.opt_str(1)?.unwrap_or_default())).await
+}
+
+pub(super) async fn resumeinallwallets(ctx: Ctx, args: Args) -> Result<Progress, Explained> {
+    change_suspension(&ctx, args.str(0)?, None).await
+}
