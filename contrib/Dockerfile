@@ -9,7 +9,7 @@ COPY . .
 ARG CARGO_BUILD_JOBS=""
 RUN CARGO_BUILD_JOBS=${CARGO_BUILD_JOBS:-$(nproc)} contrib/package --out /dist
 
-# contrib/check-image reads this target's ARG, ENV and ENTRYPOINT lines.
+# contrib/dev/check-image reads this target's ARG, ENV and ENTRYPOINT lines.
 # It has no USER: the entrypoint needs root to apply UID, and health checks need root to read that user's cookie.
 # It has no VOLUME, which would hide the shares in an anonymous volume if a compose file mounts a parent directory.
 FROM debian:bookworm-slim AS bitcoind

@@ -134,7 +134,7 @@ fn build_core(build: &Path) -> Result<()> {
     command.arg("--parallel").arg(env::var("NUM_JOBS").unwrap_or_else(|_| "2".into()));
     // Cargo's jobserver speaks to make, which would complain about flags it cannot use.
     command.env_remove("MAKEFLAGS").env_remove("CARGO_MAKEFLAGS");
-    // Cargo hides a build script's output until it ends, so `contrib/build` reads the progress from this file.
+    // Cargo hides a build script's output until it ends, so `contrib/dev/build` reads the progress from this file.
     let log = build.join("build.log");
     run(command.stdout(std::fs::File::create(&log)?))
         .inspect_err(|_| eprintln!("{}", std::fs::read_to_string(&log).unwrap_or_default()))

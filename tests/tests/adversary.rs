@@ -16,23 +16,14 @@
 //! Nothing that members tell a liar holds a share of theirs (`shares`).
 //!
 //! Short by default; `KEYLESS_ADVERSARY_ROUNDS` repeats every cell so often (`contrib/adversary`).
-#![allow(clippy::unwrap_used, clippy::panic)]
 
-#[path = "adversary/ceremonies.rs"]
 mod ceremonies;
-#[path = "adversary/coordinator.rs"]
 mod coordinator;
-#[path = "adversary/crowd.rs"]
 mod crowd;
-#[path = "adversary/five.rs"]
 mod five;
-#[path = "adversary/policies.rs"]
 mod policies;
-#[path = "adversary/proofs.rs"]
 mod proofs;
-#[path = "adversary/shares.rs"]
 mod shares;
-#[path = "adversary/signer.rs"]
 mod signer;
 
 use std::sync::Once;

@@ -1,5 +1,4 @@
 //! The members of one wallet agree on what is spent, paid and called how, whoever was away meanwhile.
-#![allow(clippy::unwrap_used, clippy::panic)]
 
 use std::time::Duration;
 

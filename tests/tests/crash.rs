@@ -2,17 +2,11 @@
 //! read-only.
 //!
 //! `KEYLESS_CRASHES=800` runs the long form of the kills.
-#![allow(clippy::unwrap_used, clippy::panic)]
 
-#[path = "crash/disk.rs"]
 mod disk;
-#[path = "crash/full_member.rs"]
 mod full_member;
-#[path = "crash/moments.rs"]
 mod moments;
-#[path = "crash/spends.rs"]
 mod spends;
-#[path = "crash/wallet.rs"]
 mod wallet;
 
 use std::time::Duration;

@@ -1,5 +1,4 @@
 //! Random lives of a wallet's shares. Short here; `contrib/long lives` runs many.
-#![allow(clippy::unwrap_used, clippy::panic)]
 
 use std::time::Duration;
 

@@ -1,5 +1,4 @@
 //! The README and the manual: their commands run as written, and their links lead somewhere.
-#![allow(clippy::unwrap_used, clippy::panic)]
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,7 +7,7 @@ use std::process::Command;
 use keyless_tests::daemon::built;
 use keyless_tests::machine::lacks;
 
-/// The exit code of `contrib/run-session` on a machine without namespaces.
+/// The exit code of `contrib/dev/run-session` on a machine without namespaces.
 const NO_NAMESPACES: i32 = 77;
 
 fn root() -> PathBuf {
@@ -16,10 +15,10 @@ fn root() -> PathBuf {
 }
 
 fn assert_session_runs(page: &str) {
-    let mut command = Command::new(root().join("contrib/run-session"));
+    let mut command = Command::new(root().join("contrib/dev/run-session"));
     let status = command.arg(root().join(page)).arg(built("keylessd").parent().unwrap()).status().unwrap();
     if status.code() == Some(NO_NAMESPACES) {
-        lacks("user namespaces", "contrib/run-session could not make them");
+        lacks("user namespaces", "contrib/dev/run-session could not make them");
     }
     assert!(status.success(), "{page}: {status}");
 }
@@ -62,7 +61,8 @@ fn anchor(heading: &str) -> String {
 
 #[test]
 fn every_link_leads_to_a_file_and_heading() {
-    let others = ["README.md", "CHANGELOG.md", "node/ARCHITECTURE.md", "tests/RESULTS.md", "tests/CORE_TESTS.md"];
+    let others = ["README.md", "CHANGELOG.md", "node/ARCHITECTURE.md", "contrib/README.md"];
+    let others = others.into_iter().chain(["tests/README.md", "tests/RESULTS.md", "tests/CORE_TESTS.md"]);
     let folders = ["node/docs", ".github"].into_iter().flat_map(|folder| files_below(&root().join(folder), "md"));
     let mut broken = Vec::new();
     for page in folders.chain(others.map(|page| root().join(page))) {

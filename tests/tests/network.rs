@@ -1,11 +1,8 @@
 //! A network of two bitcoind and three keylessd: partitions, relay of transactions and packages, random reorganisations.
 //!
 //! `KEYLESS_REORGS=100` runs the long form of the last one.
-#![allow(clippy::unwrap_used, clippy::panic)]
 
-#[path = "network/discovery.rs"]
 mod discovery;
-#[path = "network/strangers.rs"]
 mod strangers;
 
 use std::collections::BTreeSet;

@@ -1,24 +1,14 @@
 //! The node beside real Bitcoin Core: sync, relay, reorganisation, shared data directories, options, start and stop;
 //! what it tells others.
-#![allow(clippy::unwrap_used, clippy::panic)]
 
-#[path = "node/addresses.rs"]
 mod addresses;
-#[path = "node/hostile.rs"]
 mod hostile;
-#[path = "node/input.rs"]
 mod input;
-#[path = "node/interfaces.rs"]
 mod interfaces;
-#[path = "node/notifications.rs"]
 mod notifications;
-#[path = "node/peer_log.rs"]
 mod peer_log;
-#[path = "node/pruning.rs"]
 mod pruning;
-#[path = "node/router.rs"]
 mod router;
-#[path = "node/snapshot.rs"]
 mod snapshot;
 
 use std::time::Duration;

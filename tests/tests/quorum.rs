@@ -1,57 +1,30 @@
 //! Three `keylessd` processes that are one wallet, beside a bitcoind that knows nothing of quorums.
-#![allow(clippy::unwrap_used, clippy::panic)]
 
-#[path = "quorum/all_wallets.rs"]
 mod all_wallets;
-#[path = "quorum/approving.rs"]
 mod approving;
-#[path = "quorum/bad_days.rs"]
 mod bad_days;
-#[path = "quorum/console.rs"]
 mod console;
-#[path = "quorum/cursor.rs"]
 mod cursor;
-#[path = "quorum/devnet.rs"]
 mod devnet;
-#[path = "quorum/fresh_key.rs"]
 mod fresh_key;
-#[path = "quorum/guided.rs"]
 mod guided;
-#[path = "quorum/kills.rs"]
 mod kills;
-#[path = "quorum/names.rs"]
 mod names;
-#[path = "quorum/office.rs"]
 mod office;
-#[path = "quorum/one_wallet.rs"]
 mod one_wallet;
-#[path = "quorum/operator.rs"]
 mod operator;
-#[path = "quorum/peer_text.rs"]
 mod peer_text;
-#[path = "quorum/policy_form.rs"]
 mod policy_form;
-#[path = "quorum/reach.rs"]
 mod reach;
-#[path = "quorum/reasons.rs"]
 mod reasons;
-#[path = "quorum/recovery_key.rs"]
 mod recovery_key;
-#[path = "quorum/roles.rs"]
 mod roles;
-#[path = "quorum/roster.rs"]
 mod roster;
-#[path = "quorum/stuck.rs"]
 mod stuck;
-#[path = "quorum/syncs.rs"]
 mod syncs;
-#[path = "quorum/tls.rs"]
 mod tls;
-#[path = "quorum/treasury.rs"]
 mod treasury;
-#[path = "quorum/unsynced.rs"]
 mod unsynced;
-#[path = "quorum/webhooks.rs"]
 mod webhooks;
 
 use std::io::Write;

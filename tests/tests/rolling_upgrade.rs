@@ -1,7 +1,6 @@
 //! A 2-of-3 of the previous release is upgraded one member at a time, and pays all along.
 //!
 //! `contrib/rolling-upgrade` builds that release and runs this.
-#![allow(clippy::unwrap_used, clippy::panic)]
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;

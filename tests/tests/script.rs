@@ -3,7 +3,6 @@
 //!
 //! Compared are exit codes, every key in its order, every value that is the same in each run, and every error text.
 //! Where Keyless differs on purpose stands below, with the reason, and nowhere else.
-#![allow(clippy::unwrap_used, clippy::panic)]
 
 use std::path::Path;
 

@@ -7,11 +7,8 @@
 //! A share may be in the memory of its own member, and nowhere else in plain.
 //!
 //! One member has a passphrase, which is looked for in files and answers alone: a thread's stack may still have it.
-#![allow(clippy::unwrap_used, clippy::panic)]
 
-#[path = "secrets/imported.rs"]
 mod imported;
-#[path = "secrets/process.rs"]
 mod process;
 
 use std::fs;

@@ -1,29 +1,16 @@
 //! Stored data survives upgrades, housekeeping and power cuts. Real processes.
-#![allow(clippy::unwrap_used, clippy::panic)]
 
-#[path = "storage/backups.rs"]
 mod backups;
-#[path = "storage/exported_keys.rs"]
 mod exported_keys;
-#[path = "storage/fallback.rs"]
 mod fallback;
-#[path = "storage/from_bitcoind.rs"]
 mod from_bitcoind;
-#[path = "storage/housekeeping.rs"]
 mod housekeeping;
-#[path = "storage/recovery.rs"]
 mod recovery;
-#[path = "storage/snapshots.rs"]
 mod snapshots;
-#[path = "storage/startup.rs"]
 mod startup;
-#[path = "storage/upgrade.rs"]
 mod upgrade;
-#[path = "storage/upgrade_office.rs"]
 mod upgrade_office;
-#[path = "storage/upgrade_safeguards.rs"]
 mod upgrade_safeguards;
-#[path = "storage/wallet_volume.rs"]
 mod wallet_volume;
 
 use std::time::Duration;

@@ -1,41 +1,23 @@
 //! The wallet as programs, bitcoind and crowds see it, with real processes.
 //!
 //! Lengths come from the environment where `contrib/long` sets them; without, each test takes seconds.
-#![allow(clippy::unwrap_used, clippy::panic)]
 
-#[path = "wallet/automine.rs"]
 mod automine;
-#[path = "wallet/beside_core.rs"]
 mod beside_core;
-#[path = "wallet/client.rs"]
 mod client;
-#[path = "wallet/coins.rs"]
 mod coins;
-#[path = "wallet/descriptors.rs"]
 mod descriptors;
-#[path = "wallet/earlier_core.rs"]
 mod earlier_core;
-#[path = "wallet/fees.rs"]
 mod fees;
-#[path = "wallet/libraries.rs"]
 mod libraries;
-#[path = "wallet/lightning.rs"]
 mod lightning;
-#[path = "wallet/loading.rs"]
 mod loading;
-#[path = "wallet/notify.rs"]
 mod notify;
-#[path = "wallet/path_names.rs"]
 mod path_names;
-#[path = "wallet/payments.rs"]
 mod payments;
-#[path = "wallet/proofs.rs"]
 mod proofs;
-#[path = "wallet/regtest.rs"]
 mod regtest;
-#[path = "wallet/retries.rs"]
 mod retries;
-#[path = "wallet/shared.rs"]
 mod shared;
 
 use std::time::{SystemTime, UNIX_EPOCH};

@@ -1,6 +1,5 @@
 //! Bans, permissions and own addresses, on loopback and through a mock I2P bridge.
 
-#[path = "addresses/inbound.rs"]
 mod inbound;
 
 use std::path::Path;

@@ -1,6 +1,5 @@
 //! Which nodes are dialed, and when. Every dial ends at a listener of the test.
 
-#[path = "outbound/peers.rs"]
 mod peers;
 
 use std::io::{Read, Write};

@@ -1,8 +1,6 @@
 //! A chain in memory: real headers with regtest's proof of work, blocks of a coinbase each, and a mempool that takes all.
 
-#[path = "twin/private.rs"]
 mod private;
-#[path = "twin/services.rs"]
 mod services;
 
 use std::collections::{HashMap, HashSet};

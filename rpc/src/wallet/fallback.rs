@@ -76,7 +76,7 @@ fn import_requests(export: &FallbackExport) -> [ImportRequest; 2] {
     })
 }
 
-/// `contrib/guides/holder.sh` runs every command. None contains the wallet's name, which another member may have chosen.
+/// `contrib/dev/guides/holder.sh` runs every command. None contains the wallet's name, which another member may have chosen.
 fn instructions(name: &str, network: Network, export: &FallbackExport, descriptor: &str) -> String {
     let (terms, keys) = (&export.terms, export.terms.keys());
     // Core sizes the fee for the key path.

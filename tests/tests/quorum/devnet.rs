@@ -1,6 +1,5 @@
 //! `keyless-devnet`, as a user runs it.
 
-#[path = "devnet/scripts.rs"]
 mod scripts;
 
 use std::fs;

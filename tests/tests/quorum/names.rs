@@ -7,7 +7,7 @@ use keyless_tests::wait::until_true;
 use keyless_tests::{Daemon, Options};
 use serde_json::{Value, json};
 
-use crate::DEADLINE;
+use crate::quorum::DEADLINE;
 
 fn options() -> Options {
     Options::keyless().conf("keypool=5").conf("cosignerdiscovery=static")

@@ -11,7 +11,7 @@ use keyless_tests::wait::until_true;
 use keyless_tests::{Daemon, Options, until};
 use serde_json::{Value, json};
 
-use crate::DEADLINE;
+use crate::quorum::DEADLINE;
 
 const COSIGNER_PORT: u16 = 18_447;
 const ONION: &str = "pg6mmjiyjmcrsslvykfwnntlaru7p5svn6y2ymmju6nubxndf4pscryd";

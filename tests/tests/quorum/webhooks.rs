@@ -1,6 +1,5 @@
 //! The webhooks of three processes, posted to an HTTPS server on loopback.
 
-#[path = "webhooks/deposits.rs"]
 mod deposits;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -11,7 +11,7 @@ use keyless_tests::wait::until_true;
 use keyless_tests::{Daemon, Options, Quorum, RpcClient};
 use serde_json::{Value, json};
 
-use crate::{AWAY, DEADLINE};
+use crate::storage::{AWAY, DEADLINE};
 
 fn wallet_file(node: &Daemon, name: &str) -> PathBuf {
     node.net_dir().join("wallets").join(name).join("wallet.dat")

@@ -8,7 +8,7 @@ use keyless_tests::wait::until_true;
 use keyless_tests::{Daemon, Options, sat};
 use serde_json::{Value, json};
 
-use crate::TYPES;
+use crate::wallet::TYPES;
 
 const DEADLINE: Duration = Duration::from_secs(60);
 const NOBODY: &str = "bcrt1qqyqszqgpqyqszqgpqyqszqgpqyqszqgpvxat9t";

@@ -7,7 +7,7 @@ use keyless_tests::daemon::{bitcoin_cli, built, free_port};
 use keyless_tests::{Daemon, Options, sat};
 use serde_json::{Value, json};
 
-use crate::earlier_core::{AWAY, funded};
+use crate::wallet::earlier_core::{AWAY, funded};
 
 /// A signed payment, not yet sent, whose output 0 has 1 BTC.
 fn signed(node: &Daemon) -> Value {

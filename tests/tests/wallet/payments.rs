@@ -13,7 +13,7 @@ use keyless_tests::wait::until_true;
 use keyless_tests::{Daemon, Quorum, RpcClient, sat};
 use serde_json::{Map, Value, json};
 
-use crate::{TYPES, btc, dice, length};
+use crate::wallet::{TYPES, btc, dice, length};
 
 const DEADLINE: Duration = Duration::from_secs(60);
 /// Payments under way at a time.

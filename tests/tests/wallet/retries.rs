@@ -10,7 +10,7 @@ use keyless_tests::wait::until_true;
 use keyless_tests::{Daemon, Options, Quorum, sat};
 use serde_json::{Value, json};
 
-use crate::{TYPES, btc, dice, length};
+use crate::wallet::{TYPES, btc, dice, length};
 
 const DEADLINE: Duration = Duration::from_secs(60);
 const SHORT: usize = 12;

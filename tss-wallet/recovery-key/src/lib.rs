@@ -1,7 +1,7 @@
-//! An operator's recovery key, and the backups that a node can encrypt to it. No program uses this crate yet.
+//! An operator's recovery key, and the backups that a node can encrypt to it.
 //!
 //! A writer needs only [`BackupKey`] and [`encrypt`]. A reader has the words.
-//! Source: libsodium's sealed box and secret stream.
+//! Source: libsodium's sealed box and secret stream (ADR 43). `node/docs/reference/backup-format.md` has the bytes.
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod file;
