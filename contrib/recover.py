@@ -254,26 +254,25 @@ def read_folder(folder: str) -> list[Encrypted]:
             decrypt_stream(backup)
             backups.append(backup)
         except CryptoError as error:
-            print(f"{path} is left out, because it is damaged or another key's: {error}", file=sys.stderr)
+            print(f"{path} is left out, because it is damaged or another key's ({error})", file=sys.stderr)
     return backups or sys.exit(f"{folder}: these words open no backup there. Use the words of that folder's operator")
 
 
-def read_folders(folders: list[str]) -> list[list[Member]]:
-    """For each wallet, the members' newest backups of the latest epoch that enough of them have."""
+def read_folders(folders: list[str]) -> list[tuple[str, list[Member]]]:
+    """For each wallet, its name and the members' newest backups of the latest epoch that enough of them have, if there is one."""
     backups = [backup for folder in folders for backup in read_folder(folder)]
     shares = {(backup.statement, backup.member): backup.share for backup in backups if backup.share}
     epochs: dict[bytes, dict[bytes, Encrypted]] = {}
     for backup in sorted(backups, key=lambda backup: (backup.epoch, backup.created)):
         epochs.setdefault(backup.statement, {})[backup.member] = backup
     wallets = {one.wallet: list(found.values()) for found in epochs.values() for one in found.values() if len(found) >= one.threshold}
-    for name in {backup.name for backup in backups if backup.wallet not in wallets}:
-        print(f"The wallet {name!r} is left out: too few of the folders have a backup of the same epoch.", file=sys.stderr)
 
     def read(backup: Encrypted) -> list[Member]:
         share = shares.get((backup.statement, backup.member))
         return read_backup(str(backup.path), decrypt_stream(backup), {backup.member: share} if share else {})
 
-    return [[member for backup in found for member in read(backup)] for found in wallets.values()]
+    names = {backup.wallet: backup.name for backup in backups}
+    return [(name, [member for backup in wallets.get(wallet, []) for member in read(backup)]) for wallet, name in names.items()]
 
 
 def read_files(paths: list[str]) -> list[Member]:
@@ -377,7 +376,8 @@ def main() -> None:
     if len(sys.argv) < 3:
         sys.exit(__doc__)
     inputs = sys.argv[2:]
-    wallets = read_folders(inputs) if all(map(os.path.isdir, inputs)) else [read_files(inputs)]
+    named = read_folders(inputs) if all(map(os.path.isdir, inputs)) else [("", read_files(inputs))]
+    wallets = [backups for _, backups in named if backups]
     if not wallets:
         sys.exit("no wallet has enough backups. Add another operator's folder")
     text = json.dumps([request for backups in wallets for request in requests(backups, reconstruct(backups))])
@@ -385,11 +385,15 @@ def main() -> None:
         print(text, file=out)
     keypool = max(backups[0].extra_addresses for backups in wallets)
     print(f"Wrote the private keys to {sys.argv[1]}. Import them into a bitcoind with -keypool={keypool}.")
-    for backups in wallets:
+    for name, backups in named:
+        if name and backups:
+            print(f"Wallet {name!r}:")
         if balances := [[row.number() for _ in range(5)] for row in ledger_rows(backups, b"backup-balance")]:
             height, _time, *amounts = max(balances)
             print(f"Balance at the time of the backup (block {height}): {sum(amounts) / 1e8:.8f} BTC, pending and immature included.")
     print('Move the coins as the guide "If Keyless is gone" says. Destroy the file only when getbalances shows nothing left.')
+    if missing := [name for name, backups in named if not backups]:
+        sys.exit(f"The export lacks the wallets {missing}: too few folders have a backup of the same epoch. Add another folder.")
 
 
 if __name__ == "__main__":

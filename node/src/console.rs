@@ -90,12 +90,7 @@ fn parse_bind(text: &str, default_port: u16) -> Result<SocketAddr, OptionError> 
 }
 
 /// Starts the console. With `any_port`, the system chooses a port if the configured one is in use.
-async fn start(
-    mut config: Config,
-    node: Arc<Backend>,
-    feed: Arc<Feed>,
-    any_port: bool,
-) -> Result<Console, StartError> {
+async fn start(mut config: Config, node: Arc<Backend>, feed: Arc<Feed>, any_port: bool) -> Result<Console, StartError> {
     match Console::start(config.clone(), node.clone(), feed.clone()).await {
         Err(StartError::Bind(_, error)) if any_port && error.kind() == ErrorKind::AddrInUse => {
             config.bind.set_port(0);

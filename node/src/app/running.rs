@@ -229,7 +229,8 @@ impl Node {
 
     fn start_console(&self, runtime: &Runtime, names: cosigners::Names) -> Result<(), String> {
         let server = self.server.as_ref();
-        let server = server.map(|(threads, server)| (console::Backend(server.gateway(), names), threads.handle().clone()));
+        let server =
+            server.map(|(threads, server)| (console::Backend(server.gateway(), names), threads.handle().clone()));
         runtime.block_on(self.console.open(server, self.regtest.options().console_implied))
     }
 

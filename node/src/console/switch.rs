@@ -61,14 +61,19 @@ impl Switch {
     pub async fn enable(&self) -> Result<(), String> {
         match is_wanted(&self.args) {
             Some(true) => return Ok(()),
-            Some(false) => return Err("The option ui=0 keeps the web console off. Remove it, and restart the node.".to_owned()),
+            Some(false) => {
+                return Err("The option ui=0 keeps the web console off. Remove it, and restart the node.".to_owned());
+            }
             None => {}
         }
         let mut state = self.state.lock().await;
         self.turn_on(&mut state, true).await?;
         let marker = self.marker();
         durable::replace(&marker, &[]).map_err(|error| {
-            format!("The web console runs only until a restart, because {} cannot be written: {error}", marker.display())
+            format!(
+                "The web console runs only until a restart, because {} cannot be written: {error}",
+                marker.display()
+            )
         })
     }
 

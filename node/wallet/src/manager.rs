@@ -235,6 +235,7 @@ impl WalletManager {
                 let Some(manager) = this.upgrade() else { return feed.close() };
                 manager.registry.all().into_iter().for_each(|wallet| wallet.maintain());
                 manager.update_prune_locks();
+                manager.node.options.files.remove_abandoned_backups();
             }
         })
     }
@@ -498,8 +499,9 @@ impl WalletManager {
         }
     }
 
-    pub(crate) fn restorer(&self) -> Restorer<'_> {
+    pub(crate) fn restorer(&self, outdated: restore::Outdated) -> Restorer<'_> {
         Restorer {
+            outdated,
             options: &self.node.options,
             chain: self.node.chain.as_ref(),
             env: &self.node.env,

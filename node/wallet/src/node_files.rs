@@ -173,6 +173,23 @@ impl NodeFiles {
         self.network_dir.join("indexes").join("keyless-tmp")
     }
 
+    /// Deletes the decrypted backups that a killed `keyless-cli -setup restore` has left, since their shares may be superseded.
+    pub(crate) fn remove_abandoned_backups(&self) {
+        for entry in std::fs::read_dir(self.scratch_root()).into_iter().flatten().flatten() {
+            // The command locks a file before it writes to it.
+            let is_abandoned = || {
+                let file = std::fs::File::open(entry.path());
+                file.is_ok_and(|file| file.metadata().is_ok_and(|data| data.len() > 0) && file.try_lock().is_ok())
+            };
+            if entry.file_name().to_string_lossy().starts_with(keyless_api::shares::DECRYPTED_BACKUP_PREFIX)
+                && is_abandoned()
+                && let Err(error) = std::fs::remove_file(entry.path())
+            {
+                tracing::debug!(file = %entry.path().display(), %error, "a decrypted backup could not be deleted");
+            }
+        }
+    }
+
     /// A new path below [`Self::scratch_root`].
     pub fn new_scratch_dir(&self) -> PathBuf {
         self.scratch_root().join(format!("{:016x}", entropy::number()))

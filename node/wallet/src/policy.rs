@@ -134,7 +134,8 @@ impl PolicyControl {
             None => facts::own(cosigner.chain().as_ref(), &keys.share_state, &marks),
         };
         let checked = request::check(view, &subject, None);
-        let loses_change = checked.as_ref().is_ok_and(|checked| checked.spends_registered && checked.descriptor.is_none());
+        let loses_change =
+            checked.as_ref().is_ok_and(|checked| checked.spends_registered && checked.descriptor.is_none());
         let mut answer = PolicyAnswer { txid: Some(psbt.unsigned_tx.compute_txid()), ..PolicyAnswer::default() };
         let verdict = async {
             let checked = checked?;

@@ -8,6 +8,7 @@ mod cursor;
 mod errors;
 mod guarded;
 mod handle;
+mod manager_calls;
 mod obstacles;
 mod queries;
 mod requests;

@@ -304,7 +304,8 @@ impl Signer {
         let is_all = stated.peek().is_some() && stated.all(|sighash| sighash == EcdsaSighashType::All.into());
         let sighash = is_all.then_some(SighashType(EcdsaSighashType::All as u8));
         let options = PsbtOptions { sign: true, sighash, bip32_derivs: true, finalize: false };
-        let (job, outline, coins) = self.psbt_job(&psbt.to_string(), options)?;
+        let base64 = psbt.to_string();
+        let (job, outline, coins) = self.psbt_job(&base64, options)?;
         Ok(self.plan_psbt(&job, &outline, &coins)?.request.into_subject(&self.ledger, self.chain.as_ref()))
     }
 

@@ -57,7 +57,7 @@ pub(crate) fn of_wallet(
     warnings.extend(limits::warnings(keys, pool));
     warnings.extend(key_changes::warnings(keys));
     warnings.extend(automatic.warnings());
-    warnings.extend(backup(share_state));
+    warnings.extend(backup(share_state, automatic.has_recovery_key()));
     warnings.extend(paper::warning(share_state));
     warnings.extend(sets::warnings(keys));
     warnings
@@ -171,10 +171,17 @@ fn without_guarantees(member: &MemberId) -> Warning {
     self_reported(WarningKind::MemberOutdated, member, predicate)
 }
 
-fn backup(share_state: &EpochState) -> Option<Warning> {
+fn backup(share_state: &EpochState, has_recovery_key: bool) -> Option<Warning> {
     const UNVERIFIED: &str = "The last backup of this member's share is not verified.";
-    let unverified =
-        || Warning::new(WarningKind::BackupUnverified, UNVERIFIED.to_owned()).advise(" Run verifysharebackup");
+    const UNLOCK: &[&str] = &["-stdinwalletpassphrase", "walletpassphrase", "86400"];
+    let unverified = || {
+        let warning = Warning::new(WarningKind::BackupUnverified, UNVERIFIED.to_owned());
+        if has_recovery_key {
+            let warning = warning.explain(" The node verifies it once the share is unlocked.");
+            return warning.with_step(Some(("Unlock the share", UNLOCK)));
+        }
+        warning.advise(" Run verifysharebackup")
+    };
     last_backup::warning(share_state).or_else(|| (!last_backup::is_verified(share_state)).then(unverified))
 }
 

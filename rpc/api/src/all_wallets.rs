@@ -247,3 +247,16 @@ pub enum StorePlan {
 impl Query for StorePlan {
     type Reply = ();
 }
+
+/// Restores a share, and returns warnings. Unlike `restorewallet` on a node that has the member's identity, it takes a share
+/// of an earlier epoch, which then needs a repair. That keeps the backup's policy and passphrase.
+pub struct RestoreShare {
+    pub wallet: String,
+    pub file: std::path::PathBuf,
+    pub force: bool,
+    pub passphrase: Option<String>,
+}
+
+impl Query for RestoreShare {
+    type Reply = Vec<String>;
+}

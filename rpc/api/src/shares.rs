@@ -140,6 +140,9 @@ pub struct BackupSettings {
     pub scratch_directory: String,
 }
 
+/// How the names of decrypted backups in [`BackupSettings::scratch_directory`] begin. The node deletes one that is not locked.
+pub const DECRYPTED_BACKUP_PREFIX: &str = "restore-";
+
 /// The contents of [`BackupSettings::settings_file`], as JSON.
 #[derive(serde::Serialize, serde::Deserialize)]
 pub struct BackupSettingsFile {

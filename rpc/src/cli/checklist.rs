@@ -6,6 +6,12 @@ use keyless_api::quorum::QuorumInfo;
 use super::CliError;
 use super::node::Node;
 use crate::json::Value;
+use crate::wallet::backend::WarningKind;
+
+/// Whether the member has lost recent changes, and asks about every request until its policy is set again.
+pub fn is_policy_unconfirmed(quorum: &QuorumInfo) -> bool {
+    quorum.warning_details.iter().any(|warning| warning.kind == WarningKind::PolicyUnconfirmed.as_str())
+}
 
 #[derive(Debug, Clone, Copy)]
 pub struct Checklist {
@@ -22,7 +28,7 @@ impl Checklist {
         let backup =
             quorum.backup.as_ref().is_some_and(|state| state.last_backup_epoch.is_some() && !state.backup_outdated);
         Self {
-            policy: policy.policy.is_some(),
+            policy: policy.policy.is_some() && !is_policy_unconfirmed(quorum),
             passphrase: !wallet.member("unlocked_until").is_null(),
             backup,
             backup_verified: backup && quorum.backup_verified,

@@ -26,7 +26,10 @@ pub const OWN_OPTIONS: &[(&str, &str)] = &[
     ),
     ("-progress", "follow payments, changes of shares, rescans and the initial sync until they end"),
     ("-quorum", "show each wallet's members, their state and links, the sessions in progress, and what to do next"),
-    ("-setup", "create, join or recover a wallet step by step, then set a policy and a passphrase, and turn on backups"),
+    (
+        "-setup",
+        "create, join or recover a wallet step by step, then set a policy and a passphrase, and turn on backups",
+    ),
     ("-setup backups", "set or change the recovery key and the folder of automatic backups"),
     ("-setup console", "turn the web console on, now and at later starts"),
     ("-setup restore", "restore this member from its backup folder and the recovery key's words"),

@@ -36,21 +36,23 @@ pub fn unlock(wallet: &Node<'_>) -> Result<Option<Passphrase>, CliError> {
     }
 }
 
-/// Unlocks several shares, and asks only for those that the previous passphrase does not fit.
-pub fn unlock_all(wallets: &[Node<'_>]) -> Result<(), CliError> {
-    let mut previous: Option<Passphrase> = None;
-    for wallet in wallets {
-        let retry = previous.as_ref().map(|passphrase| wallet.attempt("walletpassphrase", unlock_params(passphrase)));
-        if retry.transpose()?.is_some_and(|unlocked| unlocked.is_ok()) {
+/// [`unlock`], which asks only if another wallet's passphrase does not fit.
+pub fn unlock_after(wallet: &Node<'_>, previous: Option<Passphrase>) -> Result<Option<Passphrase>, CliError> {
+    match previous {
+        Some(passphrase) if wallet.attempt("walletpassphrase", unlock_params(&passphrase))?.is_ok() => {
             say(&format!("It also unlocks wallet \"{}\".", wallet.wallet.as_deref().unwrap_or_default()));
-        } else {
-            previous = unlock(wallet)?;
+            Ok(Some(passphrase))
         }
+        _ => unlock(wallet),
     }
-    Ok(())
 }
 
-fn try_encrypt(wallet: &Node<'_>, passphrase: &str) -> Result<bool, CliError> {
+/// Unlocks several shares.
+pub fn unlock_all(wallets: &[Node<'_>]) -> Result<(), CliError> {
+    wallets.iter().try_fold(None, |previous, wallet| unlock_after(wallet, previous)).map(drop)
+}
+
+pub fn try_encrypt(wallet: &Node<'_>, passphrase: &str) -> Result<bool, CliError> {
     let is_encrypted = wallet.submit("encryptwallet", Value::arr([passphrase]))?.is_some();
     if is_encrypted {
         try_unlock(wallet, passphrase)?;

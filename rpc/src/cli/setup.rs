@@ -11,18 +11,15 @@ mod fallback;
 mod from_folder;
 mod missing;
 mod policy;
+mod protect;
 mod recover;
 mod recovery_key;
 
-use std::io::IsTerminal as _;
-
 use super::checklist::Checklist;
-use super::format::shell_word;
 use super::members::Members;
-use super::node::{Node, is_locked};
-use super::passphrase::Passphrase;
+use super::node::Node;
 use super::terminal::{choose, confirm, heading, say};
-use super::{CliError, Outcome, passphrase, progress};
+use super::{CliError, Outcome, progress};
 
 #[derive(Clone, Copy)]
 enum Goal {
@@ -49,7 +46,11 @@ pub fn run(node: &Node<'_>, words: &[String]) -> Result<Outcome, CliError> {
         [word] if word == "backups" => return recovery_key::change(node).map(|()| Outcome::default()),
         [word] if word == "console" => return console::enable(node).map(|()| Outcome::default()),
         [word] if word == "restore" => true,
-        _ => return Err(CliError::other("-setup takes no arguments other than \"backups\", \"console\" or \"restore\"")),
+        _ => {
+            return Err(CliError::other(
+                "-setup takes no arguments other than \"backups\", \"console\" or \"restore\"",
+            ));
+        }
     };
     say(&format!("Keyless set-up on {}. You can stop with Ctrl-C; this command then resumes.", node.own()?.network));
     let is_for_all = node.options.wallet().is_none();
@@ -63,28 +64,20 @@ pub fn run(node: &Node<'_>, words: &[String]) -> Result<Outcome, CliError> {
         missing::obtain(node)?;
     }
     let names = member_wallets(node)?;
-    // A script's answers do not expect the optional questions.
-    let is_interactive = std::io::stdin().is_terminal();
     let mut wallets = Vec::new();
-    let mut passphrase = None;
     for name in &names {
         let wallet = node.for_wallet(Some(name));
-        if names.len() > 1 {
-            heading(&format!("Wallet \"{name}\""));
-        }
-        if wallet.quorum()?.removed {
-            let removed = format!("The quorum goes on without this member. {}", erase_hint(&wallet, ""));
-            if names.len() == 1 {
-                return Err(CliError::other(removed));
-            }
-            say(&removed);
+        if !wallet.quorum()?.removed {
+            wallets.push(wallet);
             continue;
         }
-        let typed = protect(&wallet, passphrase.as_ref())?;
-        back_up(&wallet, typed.as_ref(), is_interactive && wallets.is_empty())?;
-        passphrase = typed.or(passphrase);
-        wallets.push(wallet);
+        let removed = format!("The quorum goes on without this member. {}", protect::erase_hint(&wallet, ""));
+        if names.len() == 1 {
+            return Err(CliError::other(removed));
+        }
+        say(&format!("Wallet \"{name}\": {removed}"));
     }
+    protect::all(&wallets)?;
     finish(node, &wallets)?;
     Ok(Outcome::default())
 }
@@ -135,65 +128,6 @@ fn obtain_share(node: &Node<'_>) -> Result<bool, CliError> {
             Ok(is_loaded)
         }
     }
-}
-
-/// The steps that every member takes for its own share. Returns the share's passphrase, if the operator has typed it.
-fn protect(wallet: &Node<'_>, previous: Option<&Passphrase>) -> Result<Option<Passphrase>, CliError> {
-    let policy = wallet.policy()?;
-    // Setting a policy is the first step after the comparison, so it also records that.
-    if policy.version == 0 {
-        compare_fingerprint(wallet)?;
-        // Only regtest has a policy before one is set.
-        policy::choose_template(wallet, policy.policy.is_some())?;
-    }
-    let mut known_passphrase = None;
-    if !Checklist::load(wallet)?.passphrase {
-        heading("Set a passphrase");
-        known_passphrase = passphrase::set(wallet, previous)?;
-    } else if is_locked(&wallet.get("getwalletinfo")?) {
-        heading("Unlock the share");
-        known_passphrase = passphrase::unlock(wallet)?;
-    }
-    if wallet.quorum()?.behind {
-        recover::catch_up(wallet)?;
-    }
-    Ok(known_passphrase)
-}
-
-fn back_up(wallet: &Node<'_>, passphrase: Option<&Passphrase>, offers_key: bool) -> Result<(), CliError> {
-    let has_new_key = offers_key && recovery_key::offer(wallet)?;
-    let is_automatic = recovery_key::wait_for_file(wallet)?;
-    if has_new_key {
-        console::offer(&wallet.for_wallet(None))?;
-    }
-    let checklist = Checklist::load(wallet)?;
-    if !is_automatic && !checklist.backup_verified {
-        backup::make(wallet, checklist.passphrase, passphrase.cloned())?;
-    }
-    fallback::export(wallet)
-}
-
-fn compare_fingerprint(wallet: &Node<'_>) -> Result<(), CliError> {
-    let (quorum, members) = (wallet.quorum()?, Members::load(wallet)?);
-    heading("Compare the wallet's fingerprint");
-    say(&format!("Wallet \"{}\": any {} of these members can sign.", quorum.wallet, quorum.threshold));
-    quorum.members.iter().for_each(|member| say(&format!("  {}", members.full(&member.peerid))));
-    fallback::show(quorum.fallback.as_ref());
-    say(&format!("Wallet fingerprint: {}", quorum.fingerprint));
-    say("The other operators see it at this step, or in -quorum. Compare it in person or by voice.");
-    if confirm("Do they see the same wallet fingerprint?")? {
-        return Ok(());
-    }
-    Err(CliError::other(format!(
-        "Send no coins to this wallet. Check that everyone is looking at the same wallet and epoch (-quorum). If so, it \
-         is not your wallet. {}",
-        erase_hint(wallet, " true")
-    )))
-}
-
-fn erase_hint(wallet: &Node<'_>, force: &str) -> String {
-    let name = shell_word(wallet.wallet.as_deref().unwrap_or_default());
-    format!("To erase this share: {}", wallet.command(&format!("deleteshare {name} {name}{force}")))
 }
 
 fn finish(node: &Node<'_>, wallets: &[Node<'_>]) -> Result<(), CliError> {

@@ -78,7 +78,9 @@ async fn uptime(ctx: Ctx, _args: Args) -> RpcResult {
 
 async fn create_console_link(ctx: Ctx, _args: Args) -> RpcResult {
     let link = ctx.services.control.console_link(&ctx.user);
-    link.map(Value::from).ok_or_else(|| RpcError::misc("The web console is off. Restart the node with -ui, or run keyless-cli -setup console."))
+    link.map(Value::from).ok_or_else(|| {
+        RpcError::misc("The web console is off. Restart the node with -ui, or run keyless-cli -setup console.")
+    })
 }
 
 async fn enable_console(ctx: Ctx, _args: Args) -> RpcResult {

@@ -14,7 +14,7 @@ use keyless_api::all_wallets::{Action, Remaining};
 use keyless_api::named;
 
 use self::scope::Scope;
-pub(super) use self::scope::Task;
+pub(super) use self::scope::{Task, left_out, others_remaining};
 use super::select;
 use crate::args::Args;
 use crate::backend::Ctx;
@@ -122,20 +122,4 @@ async fn listremainingwallets(ctx: Ctx, args: Args) -> Result<Vec<Remaining>, Ex
     }
     let task = Task { action, member: member.as_deref() };
     Ok(vec![task.row(scope.remaining(task).await?)])
-}
-
-/// Names the other wallets that a task still needs, after a call has done it for one wallet.
-pub(super) async fn others_remaining(ctx: &Ctx, task: Task<'_>, wallet: &str) -> Option<String> {
-    let scope = Scope::load(ctx, task.member).await.ok()?;
-    // A wallet without a share says nothing about this member's other wallets.
-    scope.share(wallet)?;
-    let mut others = scope.remaining(task).await.ok()?;
-    others.retain(|other| other != wallet);
-    (!others.is_empty()).then(|| task.summary(&others))
-}
-
-/// The same as a warning that names the method for all wallets.
-pub(super) async fn left_out(ctx: &Ctx, task: Task<'_>, wallet: &str) -> Option<String> {
-    let summary = others_remaining(ctx, task, wallet).await?;
-    Some(format!("{summary} To cover all wallets, run {}.", task.command().first()?))
 }

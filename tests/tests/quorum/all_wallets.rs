@@ -289,26 +289,36 @@ fn one_command_on_each_machine_replaces_a_member_in_both_wallets() {
     let fingerprint = &asked.rsplit("has the fingerprint ").next().unwrap()[..19];
     assert!(shown.iter().all(|shown| shown.contains(fingerprint)), "{asked}");
     let folder = tempfile::tempdir().unwrap();
-    for wallet in WALLETS {
-        setup.answer(SAME_WALLET, "y");
-        setup.answer("Policy [1]", "");
-        if wallet == "vault" {
-            setup.answer("New passphrase", PASSPHRASE);
-            setup.answer("Repeat it", PASSPHRASE);
-        } else {
-            setup.answer("Use the previous wallet's passphrase?", "y");
-        }
-        if wallet == "vault" {
-            setup.answer(PUBLIC_KEY, "");
-        }
-        setup.answer("Folder on the node's machine", folder.path().to_str().unwrap());
-    }
+    assert_eq!(setup.answer(SAME_WALLET, "y").matches("Wallet fingerprint: ").count(), 2);
+    setup.answer("Policy [1]", "");
+    setup.answer("New passphrase", PASSPHRASE);
+    setup.answer("Repeat it", PASSPHRASE);
+    setup.answer(PUBLIC_KEY, "");
+    setup.answer("Folder on the node's machine", folder.path().to_str().unwrap());
+    setup.answer("Use the previous wallet's policy and passphrase?", "y");
+    setup.answer("Folder on the node's machine", folder.path().to_str().unwrap());
     assert_eq!(setup.expect("Set-up is complete.").matches("[x]").count(), 10);
     for wallet in WALLETS {
         assert_eq!(
             quorum_info(&dave, wallet)["fingerprint"],
             quorum_info(&quorum.members[ALICE], wallet)["fingerprint"]
         );
+    }
+}
+
+#[test]
+fn the_terminal_replaces_a_colleague_whose_machine_still_runs() {
+    let quorum = company();
+    let dave = new_machine(&quorum.members[ALICE]);
+    dave.call("setupcosigner", json!(["dave", ANY_PORT]));
+    let mut approve = terminal(&quorum.members[ALICE], &["-approve", &setup_code(&dave)]);
+    let menu = approve.answer("Whose place", "2");
+    assert!(menu.contains("1) Nobody's") && menu.contains("3) "), "{menu}");
+    approve.answer("Approve the replacement?", "y");
+    assert_eq!(approve.exit_code(), Some(0));
+    for wallet in WALLETS {
+        let members = quorum_info(&quorum.members[ALICE], wallet)["members"].take();
+        assert_eq!(members.as_array().unwrap().iter().filter(|member| member["suspended"] == true).count(), 1);
     }
 }
 
@@ -328,12 +338,13 @@ fn the_console_stops_refreshes_restores_and_replaces_in_all_wallets() {
     office.click(ALICE, "Overview", "The stop covers");
     submit_confirmed(&mut office, ALICE, "Freeze all 2 wallets", &format!("Signing is stopped {BOTH}"));
     assert_refused(&office.quorum.members[ALICE], "wages", "froz");
+    assert_eq!(office.read(ALICE, "main", "The same holds for").matches("is not ready").count(), 1);
     for member in [ALICE, BOB, CAROL] {
         office.click(member, "Overview", &format!("This node is frozen {BOTH}"));
         submit_confirmed(&mut office, member, "Unfreeze this node", &format!("has lifted the freeze {BOTH}"));
     }
     office.click(ALICE, "Members", "This covers");
-    submit_confirmed(&mut office, ALICE, "Refresh shares", &format!("new shares are in force {BOTH}"));
+    submit_confirmed(&mut office, ALICE, "Refresh shares", &format!("New shares are in force {BOTH}"));
     let folder = tempfile::tempdir().unwrap();
     let backups = ["w", "wages"].map(|wallet| {
         until_true("carol has her new share", DEADLINE, || {

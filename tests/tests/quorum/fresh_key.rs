@@ -45,6 +45,8 @@ fn the_third_operator_finds_the_coins_and_the_old_payments_after_a_move() {
     // One member's word does not choose the wallet whose addresses Carol hands out.
     retire(&office, 0);
     assert_eq!(log_in_again(&mut office), "w");
+    // The link names the wallet, so the page stays with it.
+    office.click(CAROL, "Overview", "has retired this wallet");
     retire(&office, 1);
     let alerts = office.read(CAROL, "#alerts", "Each of");
     assert_eq!(alerts.matches("has retired this wallet").count(), 1, "{alerts}");

@@ -206,6 +206,8 @@ fn three_operators_set_up_a_signet_wallet_and_replace_a_lost_disk() {
     setup.answer("Folder for automatic backups", offline.path("missing/carol").to_str().unwrap());
     setup.answer("Folder for automatic backups", offline.path("carol").to_str().unwrap());
     setup.expect("is backed up in");
+    setup.answer("Turn the console on?", "y");
+    setup.expect("This link logs you in once: http://127.0.0.1:");
     assert!(offline.recover("--words-file words carol").contains("The share is good"));
     assert!(!setup.screen().contains("Approve the"), "{}", setup.screen());
     completes(setup);

@@ -114,7 +114,10 @@ impl Company {
         let requests = Value::from_iter(keys.as_array().unwrap().iter().filter(is_segwit).cloned());
         let recovered = RecoveredWallet::import(&blocks, &requests, 400);
         let balance = |wallet| sat(&self.quorum.wallet(0, wallet).call("getbalance", json!([])));
-        assert_eq!(sat(&recovered.wallet.call("getbalance", json!([]))), wallets.iter().copied().map(balance).sum::<i64>());
+        assert_eq!(
+            sat(&recovered.wallet.call("getbalance", json!([]))),
+            wallets.iter().copied().map(balance).sum::<i64>()
+        );
         assert!(recovered.sweep(AWAY) >= WALLETS.len());
     }
 }
@@ -163,11 +166,14 @@ fn two_folders_and_their_words_give_every_wallet_and_nothing_else_does() {
     // The machine's passphrase opens no file, and no file shows a label.
     let node = &company.quorum.members[1];
     for file in fs::read_dir(company.offline.path("bob")).unwrap().map(|entry| entry.unwrap().path()) {
-        assert_eq!(node.call("verifysharebackup", json!([file, PASSPHRASE]))["valid"], false);
+        let check = node.call("verifysharebackup", json!([file, PASSPHRASE]));
+        assert!(check["valid"] == false && check["reason"].as_str().unwrap().contains("24 words"), "{check}");
         assert!(!String::from_utf8_lossy(&fs::read(file).unwrap()).contains(LABEL));
     }
     assert!(company.offline.refused("--words-file alice.words alice bob").contains("Use its operator's words"));
     assert!(company.offline.refused("--words-file alice.words alice").contains("Add another operator's folder"));
+    fs::create_dir(company.offline.path("unmounted")).unwrap();
+    assert!(company.offline.refused("--words-file bob.words bob unmounted").contains("without encrypted backups"));
     company.offline.write("typo.words", company.words("bob").replacen(" 3. ", " 3. x", 1));
     assert!(company.offline.refused("--words-file typo.words bob").contains("word 3 is not in the word list"));
 
@@ -183,6 +189,10 @@ fn two_folders_and_their_words_give_every_wallet_and_nothing_else_does() {
     let decrypted = json!([company.offline.path("vault.bak"), PASSPHRASE]);
     assert_eq!(company.quorum.members[1].call("verifysharebackup", decrypted)["valid"], true);
 
+    let unloaded = company.quorum.members[1].call("unloadwallet", json!(["petty"]));
+    assert!(unloaded["warnings"].to_string().contains("no automatic backup"), "{unloaded}");
+    company.quorum.members[1].call("loadwallet", json!(["petty"]));
+
     company.set_new_key(2, "carol-new");
     until_true("every member reports the new key", DEADLINE, || {
         (0..3).all(|member| company.warnings(member).contains("backup_key_changed"))
@@ -194,9 +204,9 @@ fn two_folders_and_their_words_give_every_wallet_and_nothing_else_does() {
 fn a_dead_disk_takes_the_folder_the_words_and_one_command() {
     let mut company = Company::start();
     company.await_backups(2);
-    company.quorum.members[2].kill();
-    // One wallet's backup is outdated by the time that the new machine arrives.
-    company.quorum.wallet(0, "vault").call("refreshshares", json!([]));
+    company.quorum.members[2].kill9();
+    // Both backups are outdated by the time that the new machine arrives.
+    assert_eq!(company.quorum.members[0].call("refreshallwallets", json!([]))["complete"], true);
     // A stranger who knows the public key plants the backup of a wallet of their own.
     let public_key = company.offline.recover("--public-key --words-file carol.words");
     let planted = format!("backupdir={}", company.offline.path("carol").display());
@@ -228,6 +238,14 @@ fn a_dead_disk_takes_the_folder_the_words_and_one_command() {
     assert_eq!(node.call("getcosignerinfo", json!([])), untouched);
     assert_eq!(node.call("listwallets", json!([])), json!([]));
 
+    // A killed command leaves no decrypted file.
+    let scratch_files = || fs::read_dir(node.net_dir().join("indexes/keyless-tmp")).unwrap().count();
+    let mut setup = start(false);
+    setup.expect("Passphrase of wallet");
+    assert_eq!(scratch_files(), 1);
+    drop(setup);
+    until_true("the node deletes the file", DEADLINE, || scratch_files() == 0);
+
     let mut setup = start(false);
     setup.answer("Passphrase of wallet", "wrong");
     setup.answer("Passphrase of wallet", PASSPHRASE);
@@ -237,7 +255,12 @@ fn a_dead_disk_takes_the_folder_the_words_and_one_command() {
     setup.answer("Behind NAT", "");
     assert_eq!(setup.exit_code(), Some(0), "{}", setup.screen());
     assert_eq!(node.call("getcosignerinfo", json!([]))["peerid"], company.quorum.peer_ids[2]);
-    assert_eq!(fs::read_dir(node.net_dir().join("indexes/keyless-tmp")).unwrap().count(), 0);
+    until_true("no decrypted file is left", DEADLINE, || scratch_files() == 0);
+    for wallet in WALLETS {
+        let rpc = company.quorum.wallet(2, wallet);
+        assert_eq!(rpc.call("getsigningpolicy", json!([]))["policy"]["rules"][0]["name"], "all");
+        assert!(rpc.call("getwalletinfo", json!([]))["unlocked_until"].is_number());
+    }
 
     until_true("carol is back", DEADLINE, || {
         WALLETS.iter().all(|wallet| company.info(2, wallet)["health"]["ready"] == 3)

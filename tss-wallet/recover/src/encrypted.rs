@@ -14,6 +14,10 @@ use crate::options::{Action, Options};
 use crate::output::Failure;
 use crate::recovery_key::Keys;
 
+const NO_BACKUPS: &str = "it cannot be read: it is a directory without encrypted backups. Mount its disk, or name the backup \
+    files in it. To get a backup from a member's wallet directory, start keylessd with that -walletdir, and run loadwallet and \
+    backupwallet";
+
 /// The command line's files, by kind.
 #[derive(Default)]
 pub struct Sources {
@@ -42,6 +46,10 @@ impl Sources {
         let mut by_wallet: BTreeMap<[u8; 32], Vec<EncryptedBackup>> = BTreeMap::new();
         for path in &options.files {
             let files = files_of(path);
+            if files.is_empty() && path.is_dir() {
+                sources.note(path, NO_BACKUPS);
+                continue;
+            }
             if files.is_empty() {
                 sources.others.push(path.clone());
                 continue;
@@ -88,7 +96,7 @@ impl Sources {
             let Some(key) = keys.get(&fingerprint) else {
                 let problem = format!(
                     "its backups for the recovery key {fingerprint} are left out. If they are newer, add those words with \
-                     --words-file; otherwise destroy them"
+                     --words-file"
                 );
                 self.note(argument, problem);
                 continue;

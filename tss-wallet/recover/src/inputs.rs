@@ -20,8 +20,6 @@ use crate::{transcript, typing};
 
 /// Anything larger is no text that a person has typed.
 pub const MAX_TEXT_BYTES: usize = 100_000;
-const DIRECTORY: &str = "it cannot be read: it is a directory without encrypted backups. Name the backup files in it. To get a backup from a \
-    member's wallet directory, start keylessd with that -walletdir, and run loadwallet and backupwallet";
 const PIPED: &str = "typed papers";
 
 type Bytes = Zeroizing<Vec<u8>>;
@@ -48,10 +46,6 @@ impl Files {
         let mut files = Self { backups, ..Self::default() };
         for path in paths {
             let (source, mut bytes) = (path.display().to_string(), Bytes::default());
-            if path.is_dir() {
-                files.problems.push(Failure::new(&source, DIRECTORY));
-                continue;
-            }
             // A failing disk may still give the start of a backup, where the share is.
             if let Err(error) = fs::File::open(path).and_then(|mut file| file.read_to_end(&mut bytes)) {
                 let failure = Failure::new(&source, format!("it cannot be read: {error}"));

@@ -11,7 +11,7 @@ use crate::outcome::Outcome;
 use crate::page::Page;
 
 /// What a change of shares has done, for [`act`] and [`outcome`].
-pub const NEW_SHARES: &str = "Earlier backups are outdated, since new shares are in force";
+pub const NEW_SHARES: &str = "New shares are in force";
 /// The field that limits a form to the page's wallet.
 const ONLY: &str = "only";
 

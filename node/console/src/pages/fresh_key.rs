@@ -61,7 +61,7 @@ fn choosing(page: &Page, old: &Quorum) -> Markup {
     let roster = Roster { cosigners: &old.cosigners, proposed, threshold: old.threshold() };
     let others = page.wallets.iter().filter(|name| !name.is_empty() && page.rpc.wallet.as_ref() != Some(*name));
     let content = html! {
-        p { "One operator creates it. It then appears here on every member." }
+        p { "One operator creates it. It then appears here on every member. Do not continue with an older wallet, whose shares may have leaked too." }
         div #candidates {
             @for name in others { p { a href=(page.url_with(PATH, &[("to", name)])) { "Continue with " bdi { (name) } } } }
         }

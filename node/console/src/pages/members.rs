@@ -53,7 +53,7 @@ async fn content(page: &Page) -> CallResult<Markup> {
                 ". It must be the same on every member."
             }
             @if let Some(terms) = &quorum.info.fallback { (fallback::terms(terms)) }
-            (health::reasons(page, &quorum.health))
+            (health::reasons(page, &quorum))
             (quorum::warning_banners(page, &quorum))
             @if backup_tone != Tone::Good {
                 (banner(backup_tone, html! { (backup) " " a href=(page.url("/share")) { "Open Share and backup" } }))
@@ -71,8 +71,8 @@ async fn content(page: &Page) -> CallResult<Markup> {
                 (card("Refresh the shares", refresh_form(page, &loss).await))
                 (card("Repair this node's share", page.post("/members/repair", "stack", html! {
                     p.muted {
-                        "Ask the others for a new share if this node missed a change of shares. All backups become \
-                         outdated."
+                        "Ask the others for a new share if this node missed a change of shares. Backups that were \
+                         made by hand become outdated."
                     }
                     button data-confirm={ "Repair the share? Members without automatic backups will need a new one." (loss) } { "Repair share" }
                 })))
@@ -162,8 +162,8 @@ async fn refresh_form(page: &Page, loss: &str) -> Markup {
     let question = format!("Refresh the shares? Members without automatic backups will need a new one.{loss}");
     page.post("/members/refresh", "stack", html! {
         p.muted {
-            "The members get new shares of the same keys, which do not combine with the old ones. All backups become \
-             outdated. A refresh does not lock out the thief of a member's disk: "
+            "The members get new shares of the same keys, which do not combine with the old ones. Backups that were \
+             made by hand become outdated. A refresh does not lock out the thief of a member's disk: "
             a href=(page.url("/recovery/replace")) { "replace that member" }
             ". If enough shares to sign may have leaked, " a href=(page.url("/move")) { "move to a fresh key" } "."
         }
@@ -212,7 +212,12 @@ fn reshare_form(page: &Page, quorum: &Quorum, loss: &str) -> Markup {
 }
 
 pub fn new_epoch(epoch: u64, warnings: &[String]) -> Outcome {
-    Outcome::done(format!("The shares of epoch {epoch} are in force. Make a new backup on every member without automatic backups."), warnings)
+    Outcome::done(
+        format!(
+            "The shares of epoch {epoch} are in force. Make a new backup on every member without automatic backups."
+        ),
+        warnings,
+    )
 }
 
 pub async fn suspend(page: Page) -> Response {

@@ -127,7 +127,7 @@ fn quorum_card(page: &Page, quorum: &Quorum) -> Markup {
                     a class=(tone.class()) href=(page.url(path)) { (tone.icon()) div { strong { (title) } p.muted { (prose(page, text)) } } }
                 }
             }
-            (health::reasons(page, verdict))
+            (health::reasons(page, quorum))
             @if quorum.is_embedded() { (banner(Tone::Plain, html! { "All members run in this process, which protects nothing." })) }
         })) }
     }

@@ -84,7 +84,9 @@ impl Signable for Checked {
         let before = signatures(rpc, &self.psbt).await?;
         let processed: Processed = match rpc.call("walletprocesspsbt", json!([self.psbt])).await {
             // Some wallets state ALL for taproot inputs, which Core signs only if the call states it too.
-            Err(error) if error.code == UNDECODABLE => rpc.call("walletprocesspsbt", json!([self.psbt, true, "ALL"])).await,
+            Err(error) if error.code == UNDECODABLE => {
+                rpc.call("walletprocesspsbt", json!([self.psbt, true, "ALL"])).await
+            }
             result => result,
         }?;
         // As in Bitcoin Core, the call succeeds when it finds nothing to sign.

@@ -38,8 +38,8 @@ async fn content(page: &Page) -> CallResult<Markup> {
         div #choices .columns {
             (card("A machine is lost, and there is a backup", html! {
                 p.muted {
-                    "Restore the backups of its wallets on a new machine. That needs the other members' setup codes. If someone else may \
-                     have the old disk or the backup, replace the member instead."
+                    "Restore the member on a new machine, from its backup folder and 24 words, or from backup files and the other \
+                     members' setup codes. If someone else may have the old disk or the backup, replace the member instead."
                 }
                 @if quorum.is_some() {
                     p { "Send this code of " (Name::of(page, &own.peerid).full_chip()) " to its operator:" }

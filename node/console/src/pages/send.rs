@@ -85,7 +85,7 @@ async fn status(page: &Page) -> CallResult<(Option<Purpose>, Markup)> {
         @if let Some(subject) = &subject { (subject.card(is_settled)) }
         div #status .narrow { (card_with("Progress", html! { div role="status" { (state) } }, html! {
             @if let Some(error) = payment.error.as_deref() {
-                (failure::explanation(page, payment, error, noun).await)
+                (failure::explanation(page, payment, subject.as_ref().and_then(|subject| subject.txid.as_deref()), error, noun).await)
                 p {
                     @if let Some(rest) = purpose.and_then(Purpose::otherwise) { "Without the " (noun) ", " (rest) ". " }
                     "Look at Approvals and the history before you try again."

@@ -41,7 +41,7 @@ async fn content(page: &Page) -> CallResult<Markup> {
     let verified = html! { @if quorum.info.backup_verified { (badge(Tone::Good, "Verified")) } };
     Ok(html! {
         p.lead {
-            "This node holds one share of the wallet's keys. There is no seed phrase: restoring the wallet takes the backups of "
+            "This node holds one share of the wallet's keys. No single secret restores the wallet: that takes the backups of "
             (quorum.threshold()) " members, from the same epoch."
         }
         div.columns {
@@ -247,7 +247,8 @@ pub async fn encrypt(page: Page) -> Response {
         }
         let passphrase = page.form.verbatim("passphrase");
         let warnings = protect(page.rpc.clone(), passphrase).await?;
-        let mut outcome = Outcome::done("The share is encrypted. Destroy its unencrypted backups.", &warnings);
+        let mut outcome =
+            Outcome::done("The share is encrypted. Destroy any earlier backup that you made by hand.", &warnings);
         let others = repeat_for_others(&page, Action::Encrypt, "encrypted", |rpc| protect(rpc, passphrase));
         outcome.notices.extend(others.await);
         Ok(outcome)

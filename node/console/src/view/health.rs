@@ -3,7 +3,7 @@
 use keyless_api::quorum::{Health, HealthReason, HealthState, MemberState, Severity};
 use maud::{Markup, html};
 
-use super::member::prose;
+use super::member::{chip, prose};
 use super::steps;
 use crate::markup::format::{capitalized, count};
 use crate::markup::{Tone, badge, banner};
@@ -62,10 +62,29 @@ fn explanation(page: &Page, reason: &HealthReason) -> Markup {
     }
 }
 
-pub fn reasons(page: &Page, health: &Health) -> Markup {
+/// Why the member of a reason is not ready.
+fn cause<'a>(quorum: &'a Quorum, reason: &HealthReason) -> Option<&'a str> {
+    let member = quorum.members().iter().find(|member| reason.members.first() == Some(&member.peerid))?;
+    member.cause.as_deref().filter(|_| reason.kind == "member")
+}
+
+/// Members that are not ready for the same cause share a banner.
+pub fn reasons(page: &Page, quorum: &Quorum) -> Markup {
+    let mut banners: Vec<(&HealthReason, Vec<&String>)> = Vec::new();
+    for reason in &quorum.health.reasons {
+        let own = cause(quorum, reason);
+        match banners.iter_mut().find(|(first, _)| own.is_some() && cause(quorum, first) == own) {
+            Some((_, others)) => others.extend(&reason.members),
+            None => banners.push((reason, Vec::new())),
+        }
+    }
     html! {
-        @for reason in &health.reasons {
-            (banner(if reason.severity == Severity::Critical { Tone::Bad } else { Tone::Plain }, explanation(page, reason)))
+        @for (reason, others) in banners {
+            @let tone = if reason.severity == Severity::Critical { Tone::Bad } else { Tone::Plain };
+            (banner(tone, html! {
+                (explanation(page, reason))
+                @if !others.is_empty() { br; "The same holds for" @for member in others { " " (chip(page, member)) } }
+            }))
         }
     }
 }

@@ -40,7 +40,7 @@ pub enum DescriptorError {
     Musig,
     #[error(
         "it has this wallet's key on other branches than /<0;1>/*, or without its origin, and the quorum cannot sign there. \
-         Use the key of a second wallet for that path"
+         Copy the key from listdescriptors, and use the key of a second wallet for a further path"
     )]
     OtherBranch,
     #[error("it lists one key twice in a multisig, so fewer signers are enough than it says. Use distinct keys")]
@@ -79,7 +79,17 @@ pub fn check(engine: &dyn ScriptEngine, keys: &Keychains, text: &str) -> Result<
         (0..).zip(&branches).all(|(number, branch)| branch.normalized.contains(&key_expression(account, number)))
     };
     let has_own_key = AddressType::ALL.into_iter().filter_map(|kind| keys.account(kind)).any(is_in_both);
-    if has_own_key { Ok(()) } else { Err(DescriptorError::NoOwnKey) }
+    if has_own_key {
+        return Ok(());
+    }
+    let accounts = AddressType::ALL.into_iter().filter_map(|kind| keys.account(kind));
+    let xpubs = Vec::from_iter(accounts.map(|account| account.xpub.to_string()));
+    let uses = key_uses(&branches[0].normalized);
+    Err(match uses.iter().find(|found| xpubs.iter().any(|xpub| found.key.contains(xpub))) {
+        Some(found) if found.function == "musig" => DescriptorError::Musig,
+        Some(_) => DescriptorError::OtherBranch,
+        None => DescriptorError::NoOwnKey,
+    })
 }
 
 /// Checks that the quorum signs wherever a descriptor has a key of the wallet.

@@ -23,7 +23,7 @@ use crate::backup::read_back::{AutomaticBackupError, Checked};
 use crate::backup::target::Target;
 use crate::backup::{Backup, exposed, file_names, mounted};
 use crate::disk::archive::{self, ArchiveError};
-use crate::quorum::Keys;
+use crate::quorum::{Keys, Quorum};
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -169,6 +169,22 @@ impl AutomaticBackup {
                 }
             }
         }
+    }
+
+    pub(crate) fn has_recovery_key(&self) -> bool {
+        self.keys_and_target().is_some_and(|(_, target)| target.key.is_some())
+    }
+
+    /// Writes a backup that is due, and returns a warning if the operator relies on automatic backups.
+    pub(crate) async fn before_unload(&self) -> Option<String> {
+        const WARNING: &str = "While the wallet is unloaded, its share still takes part in changes of shares, but gets no \
+                               automatic backup. Load the wallet after each change";
+        let is_member = matches!(self.backup.quorum.keys()?.quorum, Quorum::Network(_));
+        if !is_member || !self.has_recovery_key() {
+            return None;
+        }
+        self.run(None).await;
+        Some(WARNING.to_owned())
     }
 
     /// Waits for a running backup of a closed wallet.

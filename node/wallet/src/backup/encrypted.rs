@@ -167,11 +167,15 @@ impl<'a> Wanted<'a> {
         Ok(stored.map_err(StateError::from)?)
     }
 
-    /// Deletes only files that hold the same share as the new one.
+    /// Deletes only files that hold the same share as the new one, or that a crash has left unfinished.
     fn remove_older_copies(&self, newest: &Written) {
         let same_share = file_names::starting_with(self.dir, &self.stem).into_iter().map(|name| self.dir.join(name));
         let is_other = |file: &PathBuf| *file != newest.file && file.extension() == newest.file.extension();
-        for file in same_share.filter(is_other).rev().skip(KEPT_FILES - 1) {
+        let mut unfinished =
+            file_names::starting_with(self.dir, &file_names::prefix(self.backup.ledger.name(), self.keys));
+        unfinished.retain(|name| name.ends_with(&format!(".{EXTENSION}.unfinished")));
+        let unfinished = unfinished.iter().map(|name| self.dir.join(name));
+        for file in same_share.filter(is_other).rev().skip(KEPT_FILES - 1).chain(unfinished) {
             if let Err(error) = fs::remove_file(&file) {
                 tracing::warn!(file = %file.display(), %error, "an older copy of a backup could not be deleted");
             }

@@ -70,6 +70,11 @@ pub enum ArchiveError {
     Damaged,
     #[error("Data is not in recognized format: the copy was changed or cut off since it was made.")]
     Changed,
+    #[error(
+        "It is an automatic backup, which only the 24 words of its recovery key open. Restore its folder with keyless-cli \
+         -setup restore, or check the folder with keyless-recover."
+    )]
+    Encrypted,
     #[error("It is a backup of one member's share: use restorewallet.")]
     NotSelfContained,
     #[error("Another wallet is in {0}, which this wallet needs for its own files. Move the other wallet away.")]

@@ -120,8 +120,17 @@ pub enum RestoreError {
     Unload(#[from] UnloadError),
 }
 
+/// What becomes of this member's own share if the other members are in a later epoch.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Outdated {
+    Refuse,
+    /// It stays unconfirmed, and so signs nothing until it is repaired.
+    Keep,
+}
+
 /// Restores wallets from backups.
 pub(crate) struct Restorer<'a> {
+    pub outdated: Outdated,
     pub options: &'a WalletOptions,
     pub chain: &'a dyn ChainView,
     pub env: &'a Environment,
@@ -279,7 +288,8 @@ impl Restorer<'_> {
     ) -> Result<LoadOutcome, RestoreError> {
         let (cosigner, wallet) = (self.member.core().ok_or(LoadError::NoNetwork)?, share.keys.wallet);
         let replaced = Replaced::close(cosigner, self.registry, wallet).await.map_err(|cause| unusable(dir, cause))?;
-        let mut loaded = match self.activate(dir, share, request).await {
+        let outdated = if replaced.is_some() || request.force { Outdated::Refuse } else { self.outdated };
+        let mut loaded = match self.activate(dir, share, request, outdated).await {
             Ok(()) => self.load_restored(reservation, Some(wallet)).await,
             Err(error) => Err(error),
         };
@@ -293,12 +303,19 @@ impl Restorer<'_> {
     }
 
     /// Has this node's co-signer open its own restored share.
-    async fn activate(&self, dir: &Path, share: UnpackedShare, request: &RestoreWallet) -> Result<(), RestoreError> {
+    async fn activate(
+        &self,
+        dir: &Path,
+        share: UnpackedShare,
+        request: &RestoreWallet,
+        outdated: Outdated,
+    ) -> Result<(), RestoreError> {
         let cosigner = self.member.core().ok_or(LoadError::NoNetwork)?;
         let wallet = share.keys.wallet;
-        let unconfirmed = restore::admit(cosigner.transport(), &share.keys, &request.name, request.force)
-            .await
-            .map_err(|why| unusable(dir, UnusableCause::NotAdmitted(why)))?;
+        let unconfirmed = match restore::admit(cosigner.transport(), &share.keys, &request.name, request.force).await {
+            Err(_) if outdated == Outdated::Keep => true,
+            admitted => admitted.map_err(|why| unusable(dir, UnusableCause::NotAdmitted(why)))?,
+        };
         directory::set_unconfirmed(&share.db, unconfirmed).map_err(|error| unusable(dir, error))?;
         if request.force {
             PolicyEnforcer::note_force(&share.db, share.keys.epoch).map_err(|error| unusable(dir, error))?;

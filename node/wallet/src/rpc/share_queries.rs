@@ -4,20 +4,21 @@ use std::collections::BTreeSet;
 
 use keyless_api::all_wallets::{
     Approve, Freeze, Freezing, HeldShare, HeldShares, OpenReplacement, OpenedReplacement, ReadPlans, Refresh,
-    StorePlan, Suspend,
+    RestoreShare, StorePlan, Suspend,
 };
 use keyless_cosigner::peer_name;
 use keyless_cosigner::schema::approval::Answer;
 use keyless_cosigner::share::changes::Goal;
 use keyless_rpc::error::{Reason, RpcError};
-use keyless_rpc::wallet::backend::{Asked, ReplacementRequest, Wallets as _};
+use keyless_rpc::wallet::backend::{Asked, ReplacementRequest, RestoreWallet, Wallets as _};
 use tss_wallet::MemberId;
 
 use crate::health::members::Members;
+use crate::manager::restore::Outdated;
 use crate::manager::{WalletManager, plans};
 use crate::quorum::{Keys, Quorum, parse_member};
 use crate::rpc::blocking;
-use crate::rpc::wallets::{run, share_of};
+use crate::rpc::manager_calls::{run, share_of};
 use crate::{approvals, freeze, membership};
 
 pub(super) async fn answer(manager: &WalletManager, asked: &mut Asked) {
@@ -57,6 +58,12 @@ pub(super) async fn answer(manager: &WalletManager, asked: &mut Asked) {
         Ok(blocking(env, async move || Ok(approvals::answer_for_share(None, &keys, &id, &Answer::Approved)?)).await?)
     };
     asked.on(approve).await;
+
+    let restore = async |RestoreShare { wallet, file, force, passphrase }| {
+        let request = RestoreWallet { name: wallet, file, load_on_startup: Some(true), force, passphrase };
+        Ok(run(manager, async move |this| this.restorer(Outdated::Keep).restore(&request).await).await?.warnings)
+    };
+    asked.on(restore).await;
 
     let refresh = async |Refresh { wallet }| {
         if let Some(loaded) = manager.get(&wallet) {

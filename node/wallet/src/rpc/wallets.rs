@@ -16,7 +16,7 @@ use keyless_cosigner::share::leavers::Leavers;
 use keyless_cosigner::wire::PROTOCOL_VERSION;
 use keyless_cosigner::wire::course::Ending;
 use keyless_p2p::cosigners::{Carrier, SetupCode, fingerprint, public_key_of};
-use keyless_rpc::error::{Reason, RpcError, code};
+use keyless_rpc::error::{Reason, RpcError};
 use keyless_rpc::wallet::backend::{ApprovalRequest, Asked, RemoteWallet, Retired, ShareChange, Warning};
 use keyless_rpc::wallet::backend::{
     BackupCheck, Cosigner, CosignerInfo, CosignerLink, CreateWallet, DecodedSetupCode, Loaded as LoadOutcome,
@@ -30,33 +30,14 @@ use zeroize::Zeroizing;
 use crate::backup::target;
 use crate::manager::allowlist::AllowlistError;
 use crate::manager::repair::RepairError;
+use crate::manager::restore::Outdated;
 use crate::manager::{WalletManager, core_files};
-use crate::quorum::{Keys, Quorum};
 use crate::retirement::{self, Destination, RetirementError};
 use crate::rpc::errors::reason_of_ending;
 use crate::rpc::handle::Handle;
+use crate::rpc::manager_calls::{run, share_of};
 use crate::rpc::{blocking, changes, share_queries, views};
 use crate::{freeze, membership, warnings};
-
-/// Runs work on the manager that may block, and converts its error.
-pub(super) async fn run<T: Send + 'static, E: Into<RpcError>>(
-    manager: &WalletManager,
-    work: impl AsyncFnOnce(&WalletManager) -> std::result::Result<T, E> + Send + 'static,
-) -> Result<T> {
-    let owned = manager.upgrade().ok_or_else(|| RpcError::internal("the node is stopping"))?;
-    blocking(&manager.node.env, async move || work(&owned).await.map_err(Into::into)).await
-}
-
-/// The share of a wallet, loaded or not.
-pub(super) fn share_of(manager: &WalletManager, name: &str) -> Result<Keys> {
-    if let Some(wallet) = manager.loaded(name) {
-        return Ok(wallet.quorum.signing_keys()?);
-    }
-    let held = manager.core().and_then(|core| {
-        Some(Keys { share_state: core.state_by_name(name)?, quorum: Quorum::Network(Arc::clone(core)) })
-    });
-    held.ok_or_else(|| RpcError::new(code::RPC_WALLET_NOT_FOUND, "Requested wallet does not exist or is not loaded"))
-}
 
 #[async_trait]
 impl Wallets for WalletManager {
@@ -85,8 +66,12 @@ impl Wallets for WalletManager {
     async fn unload(&self, name: &str, load_on_startup: Option<bool>) -> Result<LoadOutcome> {
         let name = name.to_owned();
         run(self, async move |this| {
+            let warning = match this.loaded(&name) {
+                Some(wallet) => wallet.automatic_backup.before_unload().await,
+                None => None,
+            };
             this.loader().unload(&name).await?;
-            let mut unloaded = LoadOutcome { name: name.clone(), warnings: Vec::new() };
+            let mut unloaded = LoadOutcome { name: name.clone(), warnings: Vec::from_iter(warning) };
             this.startup.set(&name, load_on_startup, &mut unloaded.warnings);
             Ok::<_, RpcError>(unloaded)
         })
@@ -94,7 +79,7 @@ impl Wallets for WalletManager {
     }
 
     async fn restore(&self, request: RestoreWallet) -> Result<LoadOutcome> {
-        run(self, async move |this| this.restorer().restore(&request).await).await
+        run(self, async move |this| this.restorer(Outdated::Refuse).restore(&request).await).await
     }
 
     async fn migrate(&self, name: &str, passphrase: Option<&str>, load: bool) -> Result<Migrated> {

@@ -1,8 +1,11 @@
 //! `-approve <setup code>`: admits a new machine as the replacement of a lost member, or as a further member.
 
+use std::io::IsTerminal as _;
+
 use keyless_api::all_wallets::{Replacement, the_wallets};
 use keyless_api::approvals::Request;
 use keyless_api::members::SetupCode;
+use keyless_api::quorum::Member;
 use keyless_api::shares::Admission;
 
 use super::{Answer, answer, locked_wallets};
@@ -24,29 +27,42 @@ pub fn run(node: &Node<'_>, code: &str) -> Result<bool, CliError> {
     }
 }
 
-/// The member whose place the newcomer takes: one that is offline or suspended, preferably of the same name.
+/// The member whose place the newcomer takes. One of the same name that is offline or suspended needs no question.
 fn leaver(node: &Node<'_>, members: &Members, newcomer: &SetupCode) -> Result<Option<String>, CliError> {
-    let mut away = Vec::new();
+    let mut others = Vec::new();
     for (wallet, quorum) in node.quorum_wallets()? {
         let is_chosen = node.wallet.is_none() || node.wallet == wallet.wallet;
         if is_chosen && quorum.members.iter().all(|member| member.peerid != newcomer.peerid) {
-            // A stolen machine may still be online, but then it is suspended.
-            away.extend(
-                quorum.members.into_iter().filter(|member| !member.is_self && (!member.online || member.suspended)),
-            );
+            others.extend(quorum.members.into_iter().filter(|member| !member.is_self));
         }
     }
-    away.sort_by(|one, other| one.peerid.cmp(&other.peerid));
-    away.dedup_by(|one, other| one.peerid == other.peerid);
+    others.sort_by_key(|member| (member.peerid.clone(), !member.suspended));
+    others.dedup_by(|one, other| one.peerid == other.peerid);
+    // A stolen machine may still be online, but then it is suspended.
+    let (away, mut present): (Vec<_>, Vec<_>) =
+        others.into_iter().partition(|member| !member.online || member.suspended);
     let name = newcomer.name.as_deref().map(str::to_lowercase);
     let namesake = away.iter().find(|member| name.is_some() && member.name.as_deref().map(str::to_lowercase) == name);
-    if namesake.is_some() || away.is_empty() {
+    // A script's answers expect no question while every member is present.
+    if !std::io::stdin().is_terminal() {
+        present.clear();
+    }
+    if namesake.is_some() || (away.is_empty() && present.is_empty()) {
         return Ok(namesake.map(|member| member.peerid.clone()));
     }
-    let mut places =
-        Vec::from_iter(away.into_iter().map(|member| (members.short(&member.peerid), Some(member.peerid))));
+    let place = |member: &Member| (members.short(&member.peerid), Some(member.peerid.clone()));
+    let mut places = Vec::from_iter(away.iter().map(place));
     places.push(("Nobody's: it is a further member.".to_owned(), None));
+    places.extend(present.iter().map(place));
     Ok(choose("Whose place does the new machine take?", &places)?.clone())
+}
+
+/// Says how to make the backup that a change of shares needs, unless the node makes it by itself.
+fn say_backup_advice(node: &Node<'_>) -> Result<(), CliError> {
+    if node.own()?.backups.is_none_or(|settings| settings.key_fingerprint.is_none()) {
+        say(&format!("The change outdates all backups. Afterwards, make new ones with: {}", node.command("-setup")));
+    }
+    Ok(())
 }
 
 fn say_line(members: &Members, line: &str) {
@@ -85,7 +101,7 @@ fn replace(node: &Node<'_>, members: &Members, lost: &str, params: Value) -> Res
     say_line(members, &line);
     say(&format!("The line has the fingerprint {fingerprint}. Read both fingerprints to its operator."));
     say("The approval lasts a day. If the change would leave out an absent member, -approve asks about that too.");
-    say(&format!("The change outdates all backups. Afterwards, make new ones with: {}", node.command("-setup")));
+    say_backup_advice(node)?;
     Ok(is_complete)
 }
 
@@ -104,10 +120,8 @@ fn add(node: &Node<'_>, members: &Members, code: &str, peer_id: &str) -> Result<
             node.submit("removecosigner", Value::arr([peer_id]))?;
         }
         Answer::Approved => {
-            say("The change goes on by itself once the other operators have approved. It outdates all backups.");
-            if node.own()?.backups.is_none_or(|settings| settings.key_fingerprint.is_none()) {
-                say(&format!("Afterwards, make a new backup with: {}", node.command("-setup")));
-            }
+            say("The change goes on by itself once the other operators have approved.");
+            say_backup_advice(node)?;
         }
         _ => {}
     }

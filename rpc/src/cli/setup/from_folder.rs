@@ -9,7 +9,8 @@ use std::io::BufWriter;
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
-use keyless_api::shares::{BackupCheck, BackupSettings};
+use keyless_api::all_wallets::{Progress, State, the_wallets};
+use keyless_api::shares::{BackupCheck, BackupSettings, DECRYPTED_BACKUP_PREFIX};
 use keyless_recovery_key::{
     EncryptedBackup, OpenError, RecoveryKey, Summary, WORD_COUNT, WordsError, encrypted_files, newest_of_each_member,
 };
@@ -20,7 +21,7 @@ use super::{codes, member_wallets, recover, recovery_key};
 use crate::cli::node::{Node, decode, is_locked};
 use crate::cli::passphrase::{self, Passphrase};
 use crate::cli::terminal::{ask_secret, choose, confirm, heading, say};
-use crate::cli::{CliError, progress};
+use crate::cli::{CliError, all_wallets, progress};
 use crate::json::Value;
 
 /// A decrypted backup that the node has verified. The file is deleted on drop.
@@ -30,12 +31,15 @@ struct Verified {
     passphrase: Option<Passphrase>,
 }
 
-struct ScratchFile(PathBuf);
+/// The node deletes the file once this program no longer holds its lock.
+struct ScratchFile {
+    path: PathBuf,
+    locked: fs::File,
+}
 
 impl Drop for ScratchFile {
     fn drop(&mut self) {
-        // The node's next start deletes what is left.
-        let _ = fs::remove_file(&self.0);
+        let _ = fs::remove_file(&self.path);
     }
 }
 
@@ -76,8 +80,9 @@ pub fn restore(node: &Node<'_>) -> Result<(), CliError> {
     }
     codes::introduce_as(node, newest.member_name.as_deref())?;
     add_cosigners(node, &verified)?;
-    for backup in &verified {
-        restore_wallet(node, backup)?;
+    for passphrase in BTreeSet::from_iter(verified.iter().map(Verified::passphrase)) {
+        let backups = Vec::from_iter(verified.iter().filter(|backup| backup.passphrase() == passphrase));
+        restore_wallets(node, &backups, passphrase)?;
     }
     // Only the other members know whether a share is out of date, or a wallet is missing from the folder.
     recover::wait_for_helpers(node)?;
@@ -192,14 +197,15 @@ fn verify_newest(
     Ok(verified)
 }
 
-fn create_scratch_file(settings: &BackupSettings) -> std::io::Result<(ScratchFile, fs::File)> {
+fn create_scratch_file(settings: &BackupSettings) -> std::io::Result<ScratchFile> {
     let dir = Path::new(&settings.scratch_directory);
     DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
-    let path = dir.join(format!("restore-{:016x}", rand::random::<u64>()));
+    let path = dir.join(format!("{DECRYPTED_BACKUP_PREFIX}{:016x}", rand::random::<u64>()));
     let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path)?;
-    let scratch = ScratchFile(path);
-    scratch.0.ancestors().take(3).try_for_each(|path| recovery_key::give_to_node(path, settings))?;
-    Ok((scratch, file))
+    let scratch = ScratchFile { path, locked: file };
+    scratch.locked.lock()?;
+    scratch.path.ancestors().take(3).try_for_each(|path| recovery_key::give_to_node(path, settings))?;
+    Ok(scratch)
 }
 
 /// The inner error says why the file is unusable.
@@ -209,17 +215,17 @@ fn verify(
     backup: &EncryptedBackup,
     mut known: Vec<Passphrase>,
 ) -> Result<Result<Verified, String>, CliError> {
-    let (file, out) = create_scratch_file(settings).map_err(|error| {
+    let file = create_scratch_file(settings).map_err(|error| {
         let dir = &settings.scratch_directory;
         CliError::other(format!("{dir} cannot be written: {error}. Run this command as the node's user."))
     })?;
-    if let Err(error) = backup.decrypt(BufWriter::new(out)) {
+    if let Err(error) = backup.decrypt(BufWriter::new(&file.locked)) {
         return Ok(Err(error.to_string()));
     }
     let mut candidate = Verified { summary: backup.summary.clone(), file, passphrase: None };
     let mut is_typed = false;
     loop {
-        let params = Value::obj().with("file", candidate.file.0.to_string_lossy().as_ref());
+        let params = Value::obj().with("file", candidate.file.path.to_string_lossy().as_ref());
         let result = node.call("verifysharebackup", params.with_opt("passphrase", candidate.passphrase()))?;
         let check: BackupCheck = decode("verifysharebackup", &result)?;
         let is_of_member = check.fingerprint == Some(MemberId(candidate.summary.member).fingerprint());
@@ -258,22 +264,24 @@ fn add_cosigners(node: &Node<'_>, verified: &[Verified]) -> Result<(), CliError>
     Ok(())
 }
 
-fn restore_wallet(node: &Node<'_>, backup: &Verified) -> Result<(), CliError> {
-    let name = backup.summary.wallet_name.as_str();
-    say(&format!("Restoring wallet \"{name}\"."));
-    let params = Value::obj()
-        .with("wallet_name", name)
-        .with("backup_file", backup.file.0.to_string_lossy().as_ref())
-        .with("load_on_startup", true)
-        .with_opt("passphrase", backup.passphrase());
-    if progress::beside(node, "restorewallet", || node.submit("restorewallet", params))?.is_none() {
-        return Ok(());
-    }
-    let wallet = node.for_wallet(Some(name));
-    if let Some(passphrase) = backup.passphrase()
-        && is_locked(&wallet.get("getwalletinfo")?)
-    {
-        passphrase::try_unlock(&wallet, passphrase)?;
+/// Restores and unlocks backups that have the same passphrase.
+fn restore_wallets(node: &Node<'_>, backups: &[&Verified], passphrase: Option<&str>) -> Result<(), CliError> {
+    let names = Vec::from_iter(backups.iter().map(|backup| backup.summary.wallet_name.clone()));
+    say(&format!("Restoring {}.", the_wallets(&names)));
+    let files = Value::arr(backups.iter().map(|backup| backup.file.path.to_string_lossy().into_owned()));
+    let params = Value::obj().with("files", files).with_opt("passphrase", passphrase);
+    let restored =
+        progress::beside(node, "restoreallwallets", || node.submit_own::<Progress>("restoreallwallets", params))?;
+    let Some(mut restored) = restored else { return Ok(()) };
+    restored.wallets.retain(|row| names.contains(&row.wallet));
+    all_wallets::say_remaining(&restored);
+    for name in restored.in_state(State::Done) {
+        let wallet = node.for_wallet(Some(&name));
+        if let Some(passphrase) = passphrase
+            && is_locked(&wallet.get("getwalletinfo")?)
+        {
+            passphrase::try_unlock(&wallet, passphrase)?;
+        }
     }
     Ok(())
 }

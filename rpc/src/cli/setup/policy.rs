@@ -19,8 +19,8 @@ enum Template {
     Unchanged,
 }
 
-/// Asks until a policy is set or the operator skips the step.
-pub fn choose_template(wallet: &Node<'_>, is_regtest: bool) -> Result<(), CliError> {
+/// Asks until a policy is set or the operator skips the step. Returns that policy.
+pub fn choose_template(wallet: &Node<'_>, is_regtest: bool) -> Result<Option<Value>, CliError> {
     heading("Choose what this member signs");
     let unchanged = if is_regtest {
         "Keep regtest's policy, which signs everything."
@@ -49,13 +49,25 @@ pub fn choose_template(wallet: &Node<'_>, is_regtest: bool) -> Result<(), CliErr
                     continue;
                 }
             },
-            Template::Unchanged => return Ok(()),
+            Template::Unchanged => return Ok(None),
         };
-        if wallet.submit("setsigningpolicy", Value::arr([policy]))?.is_some() {
+        if wallet.submit("setsigningpolicy", Value::arr([policy.clone()]))?.is_some() {
             say("The policy is in force. getsigningpolicy shows it, and setsigningpolicy changes it.");
-            return Ok(());
+            return Ok(Some(policy));
         }
     }
+}
+
+/// Shows the policy that a backup has brought back, and sets it again if it is still right.
+pub fn confirm_restored(wallet: &Node<'_>) -> Result<(), CliError> {
+    heading("Confirm the policy");
+    say("This member has lost recent changes, so it asks you about every request. Its backup has this policy:");
+    let policy = wallet.get("getsigningpolicy")?.member("policy").clone();
+    policy.pretty(2).lines().for_each(say);
+    if !confirm("Is that your latest policy?")? || wallet.submit("setsigningpolicy", Value::arr([policy]))?.is_none() {
+        choose_template(wallet, false)?;
+    }
+    Ok(())
 }
 
 /// The rule for renewals, if the wallet needs them and the operator wants it.

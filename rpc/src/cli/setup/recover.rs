@@ -122,6 +122,10 @@ pub fn catch_up(wallet: &Node<'_>) -> Result<(), CliError> {
     heading("Catch up with the other members");
     say("This member's share is out of date, so the others must deal it a new one.");
     let name = wallet.wallet.clone().unwrap_or_default();
+    // The node may have begun the repair by itself.
+    while wallet.sessions()?.iter().any(|session| session.kind == "redeal") {
+        std::thread::sleep(POLL);
+    }
     while wallet.quorum()?.behind && !request_share(&wallet.for_wallet(None), &name, Value::arr([&name]))? {
         ask("Press Enter to try again")?;
     }
@@ -217,7 +221,7 @@ fn follow(node: &Node<'_>, change: &Session) -> Result<bool, CliError> {
 }
 
 fn wait_for_wallet(node: &Node<'_>, name: &str) -> Result<(), CliError> {
-    say(&format!("This member has a new share of \"{name}\". The other members' backups of it are now outdated."));
+    say(&format!("This member has a new share of \"{name}\". Members without automatic backups need a new backup."));
     let mut status = StatusLine::default();
     while !member_wallets(node)?.iter().any(|loaded| loaded == name) {
         status.show("Scanning the chain for the wallet's transactions. debug.log has the details.");

@@ -14,7 +14,7 @@ use keyless_recovery_key::BackupKey;
 use super::backup::ask_path;
 use super::member_wallets;
 use crate::cli::CliError;
-use crate::cli::node::{Node, POLL};
+use crate::cli::node::{Node, POLL, is_locked};
 use crate::cli::terminal::{StatusLine, ask, heading, say};
 use crate::wallet::backend::WarningKind;
 
@@ -43,6 +43,9 @@ pub fn save(settings: &BackupSettings, key: BackupKey, usual: Option<PathBuf>) -
         Some(directory) if settings.directory_is_option => PathBuf::from(directory),
         _ => ask_folder(usual)?,
     };
+    if let Some(earlier) = settings.directory.as_ref().filter(|earlier| Path::new(earlier) != backupdir) {
+        say(&format!("The node no longer watches {earlier}. Destroy the backups there once the new ones are written."));
+    }
     let file = Path::new(&settings.settings_file);
     let json = serde_json::to_vec_pretty(&BackupSettingsFile { backupdir, backupkey: key.to_string() });
     let saved = json.map_err(std::io::Error::from).and_then(|json| durable::replace(file, &[&json]));
@@ -128,6 +131,11 @@ pub fn wait_for_file(wallet: &Node<'_>) -> Result<bool, CliError> {
         if let Some(file) = &quorum.backup_file {
             status.clear();
             say(&format!("Wallet \"{name}\" is backed up in {file}."));
+            if is_locked(&wallet.get("getwalletinfo")?) && !quorum.backup_verified {
+                say(
+                    "Until you unlock the share, that backup is not verified, and needs the passphrase beside the words.",
+                );
+            }
             return Ok(true);
         }
         if quorum.removed {

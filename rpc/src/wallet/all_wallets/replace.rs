@@ -120,7 +120,7 @@ pub(super) async fn recoverallwallets(ctx: Ctx, args: Args) -> Result<Progress, 
     let scope = Scope::load(&ctx, None).await?;
     let places = match args.opt_arr(0)? {
         Some(lines) => accept_lines(&scope, lines, args.opt_str(1)?.unwrap_or_default()).await?,
-        None => scope.open_places(),
+        None => scope.offered_places(),
     };
     if places.is_empty() {
         let message =

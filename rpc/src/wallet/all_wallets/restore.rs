@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use keyless_api::all_wallets::{Action, Progress, State};
+use keyless_api::all_wallets::{Action, Progress, RestoreShare, State};
 
 use super::report::Report;
 use super::scope::Scope;
@@ -10,7 +10,7 @@ use crate::args::{self, Args};
 use crate::backend::Ctx;
 use crate::error::{Explained, RpcError};
 use crate::json::Value;
-use crate::wallet::backend::{BackupCheck, RestoreWallet, Wallets};
+use crate::wallet::backend::{BackupCheck, Wallets, ask_node};
 
 const NO_BACKUP: &str =
     "Other members report this node as a member of it. Restore its backup too, or ask them for a new share.";
@@ -62,19 +62,13 @@ pub(super) async fn restoreallwallets(ctx: Ctx, args: Args) -> Result<Progress, 
         let warnings = match held.map(|share| share.is_loaded) {
             Some(true) => Ok(Vec::new()),
             // An earlier call may have ended between the restore and the load.
-            Some(false) => node.load(&wallet, Some(true)).await.map(|loaded| loaded.warnings),
+            Some(false) => node.load(&wallet, Some(true)).await.map(|loaded| loaded.warnings).map_err(Explained::from),
             None => {
-                let request = RestoreWallet {
-                    name: wallet.clone(),
-                    file: file.to_owned(),
-                    load_on_startup: Some(true),
-                    force,
-                    passphrase: passphrase.map(str::to_owned),
-                };
-                node.restore(request).await.map(|loaded| loaded.warnings)
+                let passphrase = passphrase.map(str::to_owned);
+                ask_node(node, RestoreShare { wallet: wallet.clone(), file: file.to_owned(), force, passphrase }).await
             }
         };
-        report.add(&wallet, warnings.map_err(Explained::from));
+        report.add(&wallet, warnings);
     }
     // The node has the member's identity now, so the others tell it of the member's wallets.
     for wallet in Scope::load(&ctx, None).await?.remaining(Action::Restore.into()).await? {

@@ -192,8 +192,13 @@ impl Scope {
 
     /// The places that were offered to this node, and that it has not taken.
     pub fn open_places(&self) -> Vec<OfferedPlace> {
+        self.offered_places().into_iter().filter(|place| !self.has_taken(place)).collect()
+    }
+
+    /// All places of a recovery whose end no call has reported.
+    pub fn offered_places(&self) -> Vec<OfferedPlace> {
         let plan = self.plans.recovery.iter().filter(|plan| self.age_secs(plan) < PLAN_LIFETIME_SECS);
-        plan.flat_map(|plan| &plan.wallets).filter(|place| !self.has_taken(place)).cloned().collect()
+        plan.flat_map(|plan| &plan.wallets).cloned().collect()
     }
 
     pub fn has_taken(&self, place: &OfferedPlace) -> bool {
@@ -216,4 +221,20 @@ impl Scope {
         let claims = self.node.remote_wallets(None).await?.into_iter().filter(is_missing);
         Ok(BTreeSet::from_iter(claims.map(|claim| claim.name)).into_iter().collect())
     }
+}
+
+/// Names the other wallets that a task still needs, after a call has done it for one wallet.
+pub(in crate::wallet) async fn others_remaining(ctx: &Ctx, task: Task<'_>, wallet: &str) -> Option<String> {
+    let scope = Scope::load(ctx, task.member).await.ok()?;
+    // A wallet without a share says nothing about this member's other wallets.
+    scope.share(wallet)?;
+    let mut others = scope.remaining(task).await.ok()?;
+    others.retain(|other| other != wallet);
+    (!others.is_empty()).then(|| task.summary(&others))
+}
+
+/// The same as a warning that names the method for all wallets.
+pub(in crate::wallet) async fn left_out(ctx: &Ctx, task: Task<'_>, wallet: &str) -> Option<String> {
+    let summary = others_remaining(ctx, task, wallet).await?;
+    Some(format!("{summary} To cover all wallets, run {}.", task.command().first()?))
 }

@@ -31,7 +31,7 @@ pub fn verify_form(page: &Page) -> Markup {
         "stack",
         html! {
             (hidden("back", &page.path))
-            label { "Backup file" input type="file" data-upload required; }
+            label { "Backup file" small { "One that was made by hand. keyless-recover checks automatic backups." } input type="file" data-upload required; }
             (passphrase_field("Its passphrase"))
             button { "Verify the backup" }
         },
@@ -54,10 +54,9 @@ fn unusable(checked: &BackupCheck) -> CallError {
             checked.epoch.unwrap_or_default()
         )
     } else {
-        format!(
-            "This backup cannot be used: {}. Check the file and its passphrase.",
-            checked.reason.as_deref().unwrap_or_default()
-        )
+        let reason = checked.reason.as_deref().unwrap_or_default().trim_end_matches('.');
+        let advice = if checked.needs_passphrase { " Check the file and its passphrase." } else { "" };
+        format!("This backup cannot be used: {reason}.{advice}")
     })
 }
 
@@ -119,7 +118,13 @@ pub async fn show(page: Page) -> Response {
                 "This node becomes the member whose backups you choose. It must hold no share of another member."
                 @if !missing.is_empty() { " It still lacks " (names(&missing)) "." }
             }
-            div #restore .narrow { (card("The backups and the other members", form)) }
+            div.narrow { (card("From the folder of automatic backups", html! {
+                p {
+                    "Copy the folder to this machine, and run " code { "keyless-cli -setup restore" } " there. It asks for the 24 \
+                     words of your recovery key, which must never pass through a browser, and needs no setup codes."
+                }
+            })) }
+            div #restore .narrow { (card("From backups that were made by hand", form)) }
         }
     });
     layout::page(&page, "Restore a backup", content).await

@@ -144,6 +144,10 @@ fn housekeeping(quorum: &Quorum) -> Vec<Step> {
         let text = html! { "A new share starts without one of your own." };
         steps.push(Step::new(Tone::Warn, "Set a policy", text).leading_to("/policy", "Choose the policy"));
     }
+    if quorum.info.warning_details.iter().any(|warning| warning.kind == "policy_unconfirmed") {
+        let text = html! { "This member has lost recent changes, and asks you about every request until then." };
+        steps.push(Step::new(Tone::Warn, "Confirm the policy", text).leading_to("/policy", "Check the policy"));
+    }
     let share =
         |title: &str, text: &str, label| Step::new(Tone::Warn, title, html! { (text) }).leading_to("/share", label);
     if !quorum.is_encrypted() {

@@ -19,18 +19,17 @@ pub fn title(payment: &Session) -> &'static str {
 }
 
 /// Who has rejected the payment and why, or else the node's error.
-pub async fn explanation(page: &Page, payment: &Session, error: &str, noun: &str) -> Markup {
+pub async fn explanation(page: &Page, payment: &Session, txid: Option<&str>, error: &str, noun: &str) -> Markup {
     if payment.error_reason.as_deref() != Some("rejected") {
         return banner(Tone::Bad, prose(page, error));
     }
     let records = page.rpc.recent_requests().await;
     // A later request may repeat the transaction, and has answers of its own.
-    let record =
-        records.iter().rfind(|record| payment.txid.as_ref() == Some(&record.txid) && record.state == "rejected");
+    let record = records.iter().rfind(|record| txid == Some(record.txid.as_str()) && record.state == "rejected");
     let rejections = Vec::from_iter(record.iter().flat_map(|record| &record.answers).filter(|answer| !answer.approved));
     let content = html! {
         p { strong { "An operator has rejected this " (noun) "." } }
-        @if rejections.is_empty() { p { (prose(page, error)) } } @else { (answers(page, rejections)) }
+        @if rejections.is_empty() { details { summary { "Details" } p { (prose(page, error)) } } } @else { (answers(page, rejections)) }
     };
     banner(Tone::Bad, content)
 }

@@ -31,6 +31,8 @@ impl Payee {
 
 pub struct Subject {
     pub purpose: Purpose,
+    /// A failed session is listed without its transaction.
+    pub txid: Option<String>,
     banners: Markup,
     payees: Vec<Payee>,
     /// There may be further payees.
@@ -47,16 +49,18 @@ impl Subject {
         let record = page.rpc.recent_requests().await.into_iter().rfind(|record| txid.as_ref() == Some(&record.txid));
         let recorded = record.map(|record| Self::of_record(page, &record));
         let detailed = draft.or_else(|| row.map(|row| Self::of_row(page, row)));
-        match (detailed, recorded) {
+        let found = match (detailed, recorded) {
             // The record has no names, but only its view follows the wallet's state.
             (Some(detailed), Some(Self { purpose, banners, .. })) => Some(Self { purpose, banners, ..detailed }),
             (detailed, recorded) => detailed.or(recorded),
-        }
+        };
+        found.map(|found| Self { txid, ..found })
     }
 
     fn new(page: &Page, view: &View<'_>, payees: Vec<Payee>, note: Option<&str>) -> Self {
         let banners = banners(page, page.rpc.wallet.as_deref(), view, &html! {});
-        Self { purpose: view.purpose, banners, payees, is_cut: false, note: note.unwrap_or_default().to_owned() }
+        let note = note.unwrap_or_default().to_owned();
+        Self { purpose: view.purpose, txid: None, banners, payees, is_cut: false, note }
     }
 
     /// With the draft's txid.

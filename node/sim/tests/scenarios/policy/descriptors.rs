@@ -1,12 +1,15 @@
 //! Registered multisigs: which are accepted, when their change is no payment, and how they reach every member's backups.
 
+use std::time::Duration;
+
 use bitcoin::bip32::{Xpriv, Xpub};
 use bitcoin::secp256k1::SECP256K1;
-use bitcoin::{Network, OutPoint, Psbt, ScriptBuf};
-use keyless_rpc::wallet::backend::WarningKind;
+use bitcoin::{Address, Network, OutPoint, Psbt, ScriptBuf, TapSighashType};
+use keyless_rpc::wallet::backend::{Wallets as _, WarningKind};
 use miniscript::psbt::PsbtExt;
 use miniscript::{DefiniteDescriptorKey, Descriptor, DescriptorPublicKey};
 use serde_json::{Value, json};
+use tss_wallet::proof;
 
 use crate::backup::restore::lose;
 use crate::policy::warnings::{appears, ends, shown};
@@ -70,7 +73,10 @@ async fn only_the_change_branch_of_a_registered_multisig_that_pays_alone_is_chan
     register(json!([multisig.to_string()])).await;
     assert_eq!(judged(&payment).await, (true, CHANGE as i64));
     assert_eq!(judged(&draft(&[coin], receiving.script_pubkey())).await, (false, 0));
-    assert_eq!(judged(&draft(&[coin, own_coin], change.script_pubkey())).await, (false, 0));
+    let mixed = draft(&[coin, own_coin], change.script_pubkey());
+    assert_eq!(judged(&mixed).await, (false, 0));
+    let reason = office.call(0, "testsigningpolicy", mixed).await["reason"].take();
+    assert!(reason.as_str().unwrap().contains("The change counts as a payment"), "{reason}");
 
     let signed: Psbt = office.call(0, "walletprocesspsbt", payment).await["psbt"].as_str().unwrap().parse().unwrap();
     assert_eq!(signed.inputs[0].partial_sigs.len(), 1);
@@ -96,6 +102,7 @@ async fn only_descriptors_that_the_quorum_can_sign_for_are_registered() {
         (format!("tr(musig({schnorr}/<0;1>/*,{outside}/<0;1>/*))"), "musig()"),
         (format!("wsh(or_d(multi(2,{both}),and_v(v:pkh({ecdsa}/<2;3>/*),older(5))))"), "other branches"),
         (format!("wsh(sortedmulti(2,{both},{ecdsa}/<0;1>/*))"), "one key twice"),
+        (format!("wsh(multi(2,{ecdsa}/<2;3>/*,{outside}/<0;1>/*))"), "other branches"),
         (crossing.clone(), "cross_scheme"),
     ] {
         assert!(register(&text, false).await.unwrap_err().message.contains(cause), "{text}");
@@ -137,5 +144,40 @@ async fn a_repaired_member_backs_up_the_others_descriptor_but_does_not_register_
     assert!(std::fs::read(&file).unwrap().windows(row.len()).any(|window| window == row));
     office.set_policy(2, policy).await;
     ends(&office.0.nodes, WarningKind::DescriptorUnregistered).await;
+    office.0.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn an_approver_is_told_of_a_shared_address_and_is_not_asked_once_the_proof_is_signed() {
+    let office = Office::new(["sign", "ask", "ask"]).await;
+    let address = first_of(&multisig(&office).await, 0);
+    let parent = proof::to_spend(&address.script_pubkey(), "audit");
+    let mut psbt = Psbt::from_unsigned_tx(proof::to_sign(&parent, &[])).unwrap();
+    proof::set_text(&mut psbt, b"audit".to_vec());
+    psbt.inputs[0].witness_utxo = Some(parent.output[0].clone());
+    psbt.inputs[0].non_witness_utxo = Some(parent);
+    psbt.update_input_with_descriptor(0, &address).unwrap();
+
+    let signing = office.start(0, "walletprocesspsbt", json!([psbt.to_string()]));
+    assert_eq!(office.question(2).await["foreign_address"], true);
+    office.approve(1).await;
+    signing.await.unwrap().unwrap();
+    // Sooner than the question would lapse for lack of polls.
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert_eq!(office.list(2, "listpendingapprovals").await, Vec::<Value>::new());
+    office.0.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn a_taproot_proof_that_states_the_sighash_type_all_is_judged() {
+    let office = Office::new(["sign"; 3]).await;
+    let address = office.call(0, "getnewaddress", json!(["", "bech32m"])).await;
+    let address = address.as_str().unwrap().parse::<Address<_>>().unwrap().assume_checked();
+    let parent = proof::to_spend(&address.script_pubkey(), "audit");
+    let mut psbt = Psbt::from_unsigned_tx(proof::to_sign(&parent, &[])).unwrap();
+    proof::set_text(&mut psbt, b"audit".to_vec());
+    psbt.inputs[0].witness_utxo = Some(parent.output[0].clone());
+    psbt.inputs[0].sighash_type = Some(TapSighashType::All.into());
+    assert_eq!(office.call(0, "testsigningpolicy", json!([psbt.to_string()])).await["decision"], "sign");
     office.0.shutdown().await;
 }

@@ -90,6 +90,9 @@ impl<'a> Reader<'a> {
     fn open(path: &'a Path) -> Result<Self, ArchiveError> {
         let mut body = BufReader::new(Arc::new(File::open(path).map_err(super::io(path))?));
         let tag: [u8; TAG_BYTES] = read_array(&mut body).map_err(unreadable(path))?;
+        if FORMAT.parse(&tag).is_none() && keyless_recovery_key::key_of_file(path).is_ok() {
+            return Err(ArchiveError::Encrypted);
+        }
         let version = FORMAT.parse(&tag).filter(|version| *version > 0).ok_or(ArchiveError::Damaged)?;
         FORMAT.check(version)?;
         let checksum = read_array(&mut body).map_err(unreadable(path))?;

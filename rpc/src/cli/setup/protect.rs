@@ -1,0 +1,131 @@
+//! The steps that a member takes for its own shares: the fingerprints, a policy, a passphrase and a backup.
+
+use std::io::IsTerminal as _;
+
+use super::{backup, console, fallback, policy, recover, recovery_key};
+use crate::cli::checklist::{self, Checklist};
+use crate::cli::format::shell_word;
+use crate::cli::members::Members;
+use crate::cli::node::{Node, is_locked};
+use crate::cli::passphrase::Passphrase;
+use crate::cli::terminal::{confirm, heading, say};
+use crate::cli::{CliError, passphrase};
+use crate::json::Value;
+
+/// What the operator has entered for the previous wallets, and need not repeat.
+#[derive(Default)]
+struct Entered {
+    /// With whether its wallet has a fallback key, whose renewals need a rule.
+    policy: Option<(Value, bool)>,
+    passphrase: Option<Passphrase>,
+}
+
+pub fn all(wallets: &[Node<'_>]) -> Result<(), CliError> {
+    compare_fingerprints(wallets)?;
+    // A script's answers do not expect the optional questions.
+    let is_interactive = std::io::stdin().is_terminal();
+    let mut entered = Entered::default();
+    for (position, wallet) in wallets.iter().enumerate() {
+        if wallets.len() > 1 {
+            heading(&format!("Wallet \"{}\"", wallet.wallet.as_deref().unwrap_or_default()));
+        }
+        let passphrase = match repeat(wallet, &entered)? {
+            Some(passphrase) => Some(passphrase),
+            None => ask_policy_and_passphrase(wallet, &mut entered)?,
+        };
+        if wallet.quorum()?.behind {
+            recover::catch_up(wallet)?;
+        }
+        if is_interactive && checklist::is_policy_unconfirmed(&wallet.quorum()?) {
+            policy::confirm_restored(wallet)?;
+        }
+        back_up(wallet, passphrase.as_ref(), is_interactive && position == 0)?;
+        entered.passphrase = passphrase.or(entered.passphrase);
+    }
+    Ok(())
+}
+
+/// Offers a new share both the previous policy and the previous passphrase. Returns that passphrase if both are set.
+fn repeat(wallet: &Node<'_>, entered: &Entered) -> Result<Option<Passphrase>, CliError> {
+    let (Some((policy, has_fallback)), Some(passphrase)) = (&entered.policy, &entered.passphrase) else {
+        return Ok(None);
+    };
+    let is_repeated = wallet.policy()?.version == 0
+        && !Checklist::load(wallet)?.passphrase
+        && wallet.quorum()?.fallback.is_some() == *has_fallback
+        && confirm("Use the previous wallet's policy and passphrase? Each wallet counts its limits by itself.")?
+        && wallet.submit("setsigningpolicy", Value::arr([policy.clone()]))?.is_some()
+        && passphrase::try_encrypt(wallet, passphrase)?;
+    Ok(is_repeated.then(|| passphrase.clone()))
+}
+
+/// Returns the share's passphrase, if the operator has typed it.
+fn ask_policy_and_passphrase(wallet: &Node<'_>, entered: &mut Entered) -> Result<Option<Passphrase>, CliError> {
+    let current = wallet.policy()?;
+    if current.version == 0 {
+        // Only regtest has a policy before one is set.
+        let chosen = policy::choose_template(wallet, current.policy.is_some())?;
+        entered.policy = chosen.zip(Some(wallet.quorum()?.fallback.is_some()));
+    }
+    if !Checklist::load(wallet)?.passphrase {
+        heading("Set a passphrase");
+        return passphrase::set(wallet, entered.passphrase.as_ref());
+    }
+    if !is_locked(&wallet.get("getwalletinfo")?) {
+        return Ok(None);
+    }
+    heading("Unlock the share");
+    passphrase::unlock_after(wallet, entered.passphrase.clone())
+}
+
+fn back_up(wallet: &Node<'_>, passphrase: Option<&Passphrase>, offers_key: bool) -> Result<(), CliError> {
+    let has_new_key = offers_key && recovery_key::offer(wallet)?;
+    let is_automatic = recovery_key::wait_for_file(wallet)?;
+    if has_new_key {
+        console::offer(&wallet.for_wallet(None))?;
+    }
+    let checklist = Checklist::load(wallet)?;
+    if !is_automatic && !checklist.backup_verified {
+        backup::make(wallet, checklist.passphrase, passphrase.cloned())?;
+    }
+    fallback::export(wallet)
+}
+
+/// Covers the wallets without a policy. Setting one is the first step after the comparison, so it also records that.
+fn compare_fingerprints(wallets: &[Node<'_>]) -> Result<(), CliError> {
+    let mut hints = Vec::new();
+    for wallet in wallets {
+        if wallet.policy()?.version != 0 {
+            continue;
+        }
+        let quorum = wallet.quorum()?;
+        let members = Members::load(wallet)?;
+        heading("Compare the wallet's fingerprint");
+        say(&format!("Wallet \"{}\": any {} of these members can sign.", quorum.wallet, quorum.threshold));
+        quorum.members.iter().for_each(|member| say(&format!("  {}", members.full(&member.peerid))));
+        fallback::show(quorum.fallback.as_ref());
+        say(&format!("Wallet fingerprint: {}", quorum.fingerprint));
+        hints.push(erase_hint(wallet, " true"));
+    }
+    if hints.is_empty() {
+        return Ok(());
+    }
+    say("The other operators see it at this step, or in -quorum. Compare it in person or by voice.");
+    if hints.len() > 1 {
+        say(&format!("Compare those of all {} wallets before you answer.", hints.len()));
+    }
+    if confirm("Do they see the same wallet fingerprint?")? {
+        return Ok(());
+    }
+    let which = if hints.len() > 1 { "a wallet whose fingerprint differs" } else { "this wallet" };
+    Err(CliError::other(format!(
+        "Send no coins to {which}. Check that everyone is looking at the same wallet and epoch (-quorum). If so, it is not \
+         your wallet. {}",
+        hints.join("\n")
+    )))
+}
+
+pub fn erase_hint(wallet: &Node<'_>, force: &str) -> String {
+    let name = shell_word(wallet.wallet.as_deref().unwrap_or_default());
+    format!("To erase this share: {}", wallet.command(&format!("deleteshare {name} {name}{force}")))
+}
