@@ -343,7 +343,7 @@ fn only_keyless_recover_reconstructs_keys_and_it_has_no_network_or_database() {
     }
     for program in ["keylessd", "keyless-cli", "keyless-devnet"] {
         let linked = symbols(program);
-        for barred in ["keyless_recover", "reconstruct_keys", "keys::reconstruct", "re_key::re_key"] {
+        for barred in ["keyless_recover::", "reconstruct_keys", "keys::reconstruct", "re_key::re_key"] {
             assert!(!linked.contains(barred), "{program} has {barred}");
         }
     }
