@@ -161,7 +161,7 @@ fn two_folders_and_their_words_give_every_wallet_and_nothing_else_does() {
     let keys = company.export(["alice", "carol"]);
     company.assert_spends_everything(&keys);
     let typed = format!("{}\n{}\n", company.words("bob"), company.words("carol"));
-    assert_eq!(descriptors(&company.offline.export_by_script_typing("bob carol", &typed).unwrap()), descriptors(&keys));
+    company.assert_spends_everything(&company.offline.export_by_script_typing("bob carol", &typed).unwrap());
 
     // The machine's passphrase opens no file, and no file shows a label.
     let node = &company.quorum.members[1];
