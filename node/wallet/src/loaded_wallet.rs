@@ -221,6 +221,7 @@ impl LoadedWallet {
 
     /// Closes the wallet and, if it is self-contained, packs it into its file. Waits up to `timeout` for its payments.
     pub(crate) async fn close(self: Arc<Self>, location: &Location, timeout: Duration) {
+        self.automatic_backup.before_close().await;
         self.ledger.mark_closed();
         self.passphrase.lock();
         self.payments.drain(timeout).await;

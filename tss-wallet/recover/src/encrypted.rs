@@ -135,14 +135,22 @@ impl Sources {
 }
 
 /// Each member's newest backup, and with `needs_threshold` also those of the latest epoch that enough members have.
+/// If that epoch needs a passphrase, those of the latest one that needs none are added.
 fn choose(backups: &[EncryptedBackup], needs_threshold: bool) -> Vec<&EncryptedBackup> {
     let mut chosen = newest_of_each_member(backups);
     let statements = BTreeSet::from_iter(backups.iter().map(|backup| backup.summary.statement));
     let of_statement =
         |statement| newest_of_each_member(backups.iter().filter(|backup| backup.summary.statement == statement));
     let is_enough = |set: &Vec<&EncryptedBackup>| set.iter().all(|one| usize::from(one.summary.threshold) <= set.len());
-    let complete = statements.into_iter().map(of_statement).filter(is_enough).max_by_key(|set| set[0].summary.epoch);
-    for backup in complete.filter(|_| needs_threshold).unwrap_or_default() {
+    let epoch = |set: &Vec<&EncryptedBackup>| set[0].summary.epoch;
+    let complete = statements.iter().copied().map(of_statement).filter(is_enough).max_by_key(epoch);
+    let unsealed = |statement| {
+        let mut set = of_statement(statement);
+        set.retain(|backup| share_of(backup, backups).is_some());
+        Some(set).filter(|set| !set.is_empty() && is_enough(set))
+    };
+    let without_passphrase = statements.into_iter().filter_map(unsealed).max_by_key(epoch);
+    for backup in complete.into_iter().chain(without_passphrase).filter(|_| needs_threshold).flatten() {
         if !chosen.iter().any(|known| known.path == backup.path) {
             chosen.push(backup);
         }

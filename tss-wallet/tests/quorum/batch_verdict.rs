@@ -15,6 +15,8 @@ use crate::sign_modes::MODES;
 
 /// More than one group of checks.
 const ITEMS: usize = 20;
+const MIN_SAMPLES: usize = 3;
+const MAX_SAMPLES: usize = 20;
 /// Round, binding, length and number of items.
 const HEADER_BYTES: usize = 1 + 32 + 4 + 1;
 
@@ -85,17 +87,26 @@ fn assert_uniform_verdicts(shares: &[Arc<KeyShare>], round: u8, cases: &[Vec<Cha
     let pool = pool(2);
     let mut errors = Vec::new();
     let mut fastest: BTreeMap<usize, Duration> = BTreeMap::new();
-    for (case, changes) in cases.iter().enumerate().cycle().take(3 * cases.len()) {
-        let (error, time) = verdict(shares, &pool, round, changes);
-        errors.push(error);
-        fastest.entry(case).and_modify(|least| *least = time.min(*least)).or_insert(time);
+    // A failing check is about three times as fast as a passing one, which decoys must hide.
+    let is_uniform = |fastest: &BTreeMap<usize, Duration>| {
+        *fastest.values().max().unwrap() < *fastest.values().min().unwrap() * 3 / 2
+    };
+    // Other work on the same core adds CPU time, so the fastest sample of each case is the measure. No sample is faster than
+    // the case's own work, so more samples cannot hide a difference.
+    for sample in 1..=MAX_SAMPLES {
+        for (case, changes) in cases.iter().enumerate() {
+            let (error, time) = verdict(shares, &pool, round, changes);
+            errors.push(error);
+            fastest.entry(case).and_modify(|least| *least = time.min(*least)).or_insert(time);
+        }
+        if sample >= MIN_SAMPLES && is_uniform(&fastest) {
+            break;
+        }
     }
     assert_eq!((errors[0].verdict(), errors[0].culprit()), (Verdict::Ban, Some(party(2))), "{errors:?}");
     assert!(errors.iter().all(|error| *error == errors[0]), "{errors:?}");
     println!("round {round}: {fastest:?}");
-    // A failing check is about three times as fast as a passing one, which decoys must hide.
-    let (least, most) = (*fastest.values().min().unwrap(), *fastest.values().max().unwrap());
-    assert!(most < least * 3 / 2, "round {round}: {fastest:?}");
+    assert!(is_uniform(&fastest), "round {round}: {fastest:?}");
 }
 
 #[test]

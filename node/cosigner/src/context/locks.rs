@@ -12,7 +12,7 @@ pub(crate) enum LockKey {
     WalletName(String),
     /// Any change to a wallet's shares.
     Ceremony(WalletId),
-    /// This member's automatic request for a repair.
+    /// This member's request for a repair of its own share.
     OwnRepair(WalletId),
     /// A poll or an attempt for this change that waits for approval.
     Change(SessionId),

@@ -175,16 +175,19 @@ impl AutomaticBackup {
         self.keys_and_target().is_some_and(|(_, target)| target.key.is_some())
     }
 
-    /// Writes a backup that is due, and returns a warning if the operator relies on automatic backups.
-    pub(crate) async fn before_unload(&self) -> Option<String> {
+    /// A warning for an operator who relies on automatic backups.
+    pub(crate) fn unload_warning(&self) -> Option<String> {
         const WARNING: &str = "While the wallet is unloaded, its share still takes part in changes of shares, but gets no \
                                automatic backup. Load the wallet after each change";
         let is_member = matches!(self.backup.quorum.keys()?.quorum, Quorum::Network(_));
-        if !is_member || !self.has_recovery_key() {
-            return None;
+        (is_member && self.has_recovery_key()).then(|| WARNING.to_owned())
+    }
+
+    /// Writes a backup that is due while the share is still unlocked, so that the recovery words alone open it.
+    pub(crate) async fn before_close(&self) {
+        if self.has_recovery_key() {
+            self.run(None).await;
         }
-        self.run(None).await;
-        Some(WARNING.to_owned())
     }
 
     /// Waits for a running backup of a closed wallet.

@@ -66,10 +66,7 @@ impl Wallets for WalletManager {
     async fn unload(&self, name: &str, load_on_startup: Option<bool>) -> Result<LoadOutcome> {
         let name = name.to_owned();
         run(self, async move |this| {
-            let warning = match this.loaded(&name) {
-                Some(wallet) => wallet.automatic_backup.before_unload().await,
-                None => None,
-            };
+            let warning = this.loaded(&name).and_then(|wallet| wallet.automatic_backup.unload_warning());
             this.loader().unload(&name).await?;
             let mut unloaded = LoadOutcome { name: name.clone(), warnings: Vec::from_iter(warning) };
             this.startup.set(&name, load_on_startup, &mut unloaded.warnings);

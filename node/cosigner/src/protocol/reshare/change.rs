@@ -48,7 +48,7 @@ pub async fn request(
         cx.changes.supersede(name, &goal);
         return begin(cx, name, own, goal).await;
     };
-    let alone = lock(cx.locks, cx.shutdown, earlier.id).await?;
+    let alone = lock(cx.locks, cx.shutdown, LockKey::Change(earlier.id)).await?;
     let Some(change) = still_waiting(cx.tracking(), &earlier.id) else {
         drop(alone);
         return match take_result(cx.tracking(), &earlier.id) {
@@ -82,10 +82,10 @@ pub async fn request(
     }
 }
 
-/// Waits until neither the background nor another caller works on a change.
-async fn lock(locks: &Locks, shutdown: &Shutdown, id: SessionId) -> Result<Lock, QuorumError> {
+/// Waits until neither the background nor another caller holds a lock.
+async fn lock(locks: &Locks, shutdown: &Shutdown, key: LockKey) -> Result<Lock, QuorumError> {
     loop {
-        match locks.try_lock(LockKey::Change(id)) {
+        match locks.try_lock(key.clone()) {
             Some(lock) => return Ok(lock),
             None if shutdown.is_stopping() => return Err(QuorumError::Stopped),
             None => sleep(CEREMONY_LOCK_POLL).await,
@@ -106,7 +106,7 @@ pub async fn repeated(cx: Tracking<'_>, name: &str, repeats: impl Fn(&Goal) -> b
     let Some(earlier) = cx.changes.latest(name).filter(|earlier| repeats(&earlier.goal)) else {
         return Ok(Repeated::Open(None));
     };
-    let alone = lock(cx.locks, cx.shutdown, earlier.id).await?;
+    let alone = lock(cx.locks, cx.shutdown, LockKey::Change(earlier.id)).await?;
     still_waiting(cx, &earlier.id);
     Ok(take_result(cx, &earlier.id).map_or(Repeated::Open(Some(alone)), |result| Repeated::Done(result.warnings)))
 }
@@ -185,6 +185,19 @@ async fn attempt(
     goal: &Goal,
 ) -> Result<Completed, QuorumError> {
     let started = Instant::now();
+    // An automatic repair that is under way would otherwise be followed by a second one.
+    let _own_repair = match (goal, own) {
+        (Goal::Repair { lost: None, .. }, Some(own)) => {
+            let alone = lock(cx.locks, cx.shutdown, LockKey::OwnRepair(own.wallet())).await?;
+            let is_repaired = |now: &Arc<EpochState>| now.epoch() > own.epoch() && !now.is_rolled_back();
+            if let Some(now) = cx.shares.get(&own.wallet()).filter(is_repaired) {
+                let done = Done::held_by_others(Arc::clone(now.public()), &cx.me());
+                return Ok(Completed { took: started.elapsed(), ..completed(done, goal, Some(own)) });
+            }
+            Some(alone)
+        }
+        _ => None,
+    };
     let done = match (goal, own) {
         (Goal::Repair { lost, fingerprint: None }, _) => repair::repair_here(cx.resharing(), name, *lost).await?,
         (Goal::Repair { lost, fingerprint: Some(fingerprint) }, _) => {

@@ -60,13 +60,13 @@ fn catch_up(cx: ShareChanges<'_>, share_state: &EpochState, why: &str) {
     if !repair_wait::is_automatic(cx.settings, cx.me(), share_state) {
         return;
     }
+    // The previous attempt, or the operator's, may still be running.
+    let Some(one_at_a_time) = cx.locks.try_lock(LockKey::OwnRepair(share_state.wallet())) else { return };
     let is_current = cx.shares.get(&share_state.wallet()).is_some_and(|now| now.epoch() == share_state.epoch());
     let is_requested = |change: changes::Change| change.is_waiting() && matches!(change.goal, Goal::Repair { .. });
     if !is_current || cx.changes.latest(share_state.name()).is_some_and(is_requested) {
         return share_state.later().set_repair_stalled(true);
     }
-    // The previous attempt may still be running.
-    let Some(one_at_a_time) = cx.locks.try_lock(LockKey::OwnRepair(share_state.wallet())) else { return };
     if !cx.limits.may_try(share_state.wallet(), Automatic::Repair) {
         return;
     }
