@@ -70,6 +70,16 @@ impl Effect {
     }
 }
 
+/// When a regtest node waits for a pause in the relay, so that a test sees on one node what it has just done on another.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RelayWait {
+    /// Tests compare nodes by this method.
+    Before,
+    /// The method mines.
+    After,
+}
+
 #[derive(Clone, Copy)]
 pub(crate) struct Declaration {
     pub method: Method,
@@ -80,6 +90,9 @@ pub(crate) struct Declaration {
     pub answer: Option<AnswerFn>,
     /// It becomes a task only once it has to wait.
     pub is_usually_brief: bool,
+    /// A call that repeats one whose client has gone returns the same payment.
+    pub joins_repeats: bool,
+    pub relay_wait: Option<RelayWait>,
     /// The summary, and further paragraphs.
     pub about: &'static [&'static str],
     pub params: &'static [Param],
@@ -100,6 +113,8 @@ pub(crate) const fn kernel(name: &'static str, category: Category, role: Role, e
         effect,
         answer: None,
         is_usually_brief: false,
+        joins_repeats: false,
+        relay_wait: None,
         about: &[],
         params: &[],
         results: None,
@@ -163,6 +178,18 @@ impl Declaration {
     /// Core's handler answers it on the thread that read the request.
     pub(crate) const fn brief(self) -> Self {
         Self { method: self.method.brief(), ..self }
+    }
+
+    pub(crate) const fn joining_repeats(self) -> Self {
+        Self { joins_repeats: true, ..self }
+    }
+
+    pub(crate) const fn compares_nodes(self) -> Self {
+        Self { relay_wait: Some(RelayWait::Before), ..self }
+    }
+
+    pub(crate) const fn mines(self) -> Self {
+        Self { relay_wait: Some(RelayWait::After), ..self }
     }
 
     pub(crate) const fn usually_brief(self) -> Self {

@@ -19,6 +19,7 @@ mod transactions;
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
+pub use crate::declaration::RelayWait;
 use crate::declaration::prelude::{Kind, Param, opt};
 use crate::declaration::{Declaration, Group, count, rows};
 use crate::table::Method;
@@ -50,6 +51,11 @@ pub(crate) fn declaration(name: &str) -> Option<&'static Declaration> {
     static BY_NAME: LazyLock<HashMap<&str, &Declaration>> =
         LazyLock::new(|| declarations(true).map(|declared| (declared.method.name, declared)).collect());
     BY_NAME.get(name).copied()
+}
+
+#[doc(hidden)]
+pub fn relay_wait(name: &str) -> Option<RelayWait> {
+    declaration(name)?.relay_wait
 }
 
 // Arguments of the kernel's rows: only what the command line needs is known of them here; Core checks the rest.

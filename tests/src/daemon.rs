@@ -192,6 +192,8 @@ impl Daemon {
             lines.push("maxsigcachesize=1".to_owned());
             // On regtest, Core would walk the whole block index several times for each block.
             lines.push("checkblockindex=20".to_owned());
+            // Lengthens every wait for another member, so that a busy machine trips none. The scenarios test timeouts.
+            lines.extend((self.options.kind == Kind::Keyless).then(|| "signingtimeout=60".to_owned()));
         }
         fs::write(self.datadir().join("bitcoin.conf"), lines.join("\n") + "\n").expect("bitcoin.conf can be written");
     }

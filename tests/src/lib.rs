@@ -19,6 +19,7 @@
 //! | [`rpc`] | JSON-RPC over HTTP, and amounts |
 //! | [`quorum`] | three and more `keylessd` that are one quorum |
 //! | [`script`] | scripts for a command-line client, and their transcripts |
+//! | `stored_quorum` | copies of a quorum that has its wallet already |
 //! | [`terminal`] | a program on a pseudo-terminal |
 //! | [`wait`] | conditions with a deadline |
 #![allow(clippy::unwrap_used, clippy::panic)]
@@ -38,6 +39,7 @@ pub mod rogue;
 pub mod router;
 pub mod rpc;
 pub mod script;
+mod stored_quorum;
 pub mod terminal;
 pub mod wait;
 

@@ -36,7 +36,6 @@ use bitcoin::hashes::Hash;
 use bitcoin::{Amount, OutPoint, Psbt, ScriptBuf, Sequence, Transaction, TxIn, TxOut, Witness, transaction};
 use keyless_cosigner::peer_name;
 use keyless_cosigner::wire::{InputKey, OutputKey};
-use keyless_tests::quorum::Discovery;
 use keyless_tests::rogue::{Behaviour, Rogue, member_of};
 use keyless_tests::wait::until_true;
 use keyless_tests::{Quorum, RpcClient, sat};
@@ -75,11 +74,12 @@ fn fund(quorum: &Quorum, each: usize) {
     quorum.mine(0, 1, mining);
 }
 
+/// The default, for tests that wait out a silent liar many times. A member that is late only causes one more attempt.
+const SHORT_TIMEOUTS: &str = "signingtimeout=10";
+
 /// Three members, a wallet with some coins, and the strict policy on the two honest ones.
 fn quorum() -> Quorum {
-    let quorum = Quorum::start(2, 3, Discovery::Static);
-    quorum.create_wallet("w");
-    fund(&quorum, 4);
+    let quorum = Quorum::stored("adversary", |quorum| fund(quorum, 4));
     for index in [0, 1] {
         quorum.wallet(index, "w").call("setsigningpolicy", json!([strict()]));
     }

@@ -70,6 +70,10 @@ fn fund(quorum: &Quorum, name: &str) {
     mine(quorum, 0, 1, &mining);
 }
 
+fn funded() -> Quorum {
+    Quorum::stored("each-type", |quorum| fund(quorum, "w"))
+}
+
 fn coin_of(wallet: &RpcClient, kind: &str) -> Value {
     let prefix = match kind {
         "legacy" => ["pkh("],
@@ -175,9 +179,7 @@ fn every_address_type_receives_and_spends_and_every_member_coordinates() {
 
 #[test]
 fn shares_are_refreshed_and_the_addresses_stay() {
-    let mut quorum = Quorum::start(2, 3, Discovery::Static);
-    quorum.create_wallet("w");
-    fund(&quorum, "w");
+    let mut quorum = funded();
     let wallet = quorum.wallet(0, "w");
     let keys = |wallet: &RpcClient| {
         let info = wallet.call("getquoruminfo", json!([]));
@@ -221,9 +223,7 @@ fn members_find_each_other_by_mdns() {
 /// The simulation bounds the delays, in `signing::member_faults`.
 #[test]
 fn one_lost_member_stops_no_payment_two_are_named_and_a_return_needs_no_command() {
-    let mut quorum = Quorum::start(2, 3, Discovery::Static);
-    quorum.create_wallet("w");
-    fund(&quorum, "w");
+    let mut quorum = funded();
     let wallet = quorum.wallet(0, "w");
     let to = address(&wallet, "bech32");
     wallet.call("sendtoaddress", json!([to, "0.1"]));

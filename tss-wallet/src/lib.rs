@@ -14,21 +14,18 @@
 //! | [`keys`] | group keys, accounts, certificates, key shares, fallback terms |
 //! | [`dkg`] | joint generation of both keys: [`Dkg`] |
 //! | [`redeal`] | dealing the shares again: refresh, reshare, repair, key import: [`Redeal`] |
-//! | `pair_setup` | the oblivious transfer state of every two members, for both of these |
 //! | [`sign`] | joint signing of many inputs at once: [`SigningSession`] |
 //! | [`seal`], [`store`] | sealing of secrets, the wallet's RocksDB, the store of share and bans |
 //! | [`mod@format`] | version tags of stored data |
-//! | `encoding` | the bytes of ceremony messages and key shares |
 //! | [`policy`], [`audit`] | what a member signs by itself; the hash-chained log of what it was asked and did |
 //! | [`invoice`] | what a payment pays, and whether two payments are the same |
 //! | [`wallet`] | addresses, coins, history, spending, PSBT |
 //! | [`text`] | escaping of text that another member wrote |
 //! | [`stack`] | wiping of the stack after work on secrets |
 //! | [`entropy`] | fresh entropy and the clock, for seeds and for the DKLs23 library's generator |
-//! | `simulator` | in tests: whole ceremonies in one thread, with every message in the hands of the test |
 //!
-//! Imports point one way. `redeal` builds on `dkg`, `dkg` on `pair_setup` and `sign`, and these on `keys`. `wallet` builds on
-//! `keys` and knows no protocol.
+//! The modules from `ids` to `format`, `stack` and `entropy` are in the sub-crate `shares`. `wallet` builds on `keys` and knows no
+//! protocol.
 //!
 //! Each signing protocol is one module behind a trait: ECDSA in `sign::ecdsa_v2`, the DKLs23 library for members of earlier
 //! releases in `sign::ecdsa`, and FROST in `sign::schnorr`. None of their types shows in this crate's API.
@@ -40,32 +37,13 @@
 //! ```
 #![doc = include_str!("../examples/keygen_and_sign.rs")]
 //! ```
-#![cfg_attr(not(feature = "store"), allow(dead_code, reason = "only the store serializes shares"))]
 
 pub mod audit;
-pub mod dkg;
-mod encoding;
-pub mod entropy;
-pub mod envelope;
-pub mod format;
 #[cfg(test)]
 mod golden;
-pub mod identity;
-pub mod ids;
 pub mod invoice;
-pub mod keys;
-mod pair_setup;
 pub mod policy;
 pub mod proof;
-pub mod redeal;
-pub mod roster;
-pub mod seal;
-pub mod sign;
-#[cfg(test)]
-mod simulator;
-pub mod stack;
-#[cfg(feature = "store")]
-pub mod store;
 pub mod wallet;
 
 pub use dkg::{Dkg, DkgError, DkgParams, SignedBroadcast};
@@ -73,6 +51,9 @@ pub use envelope::head::Head;
 pub use envelope::{Envelope, EnvelopeError, Expected, Verified};
 pub use identity::{SigningIdentity, verify as verify_signature};
 pub use ids::{Epoch, MemberId, Outgoing, PartyIndex, Recipient, SessionId, WalletId};
+#[cfg(feature = "store")]
+pub use keyless_shares::store;
+pub use keyless_shares::{dkg, entropy, envelope, format, identity, ids, keys, redeal, roster, seal, sign, stack};
 pub use keyless_text as text;
 pub use keys::{EcdsaModes, GroupKey, KeyShare, PublicKeys};
 pub use redeal::{Redeal, RedealParams, RedealRefusal};

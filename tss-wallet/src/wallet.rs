@@ -71,7 +71,6 @@ pub mod sharing;
 pub mod signing;
 pub mod solving;
 pub mod spend;
-pub mod storage;
 mod superseded;
 
 use std::cell::RefCell;
@@ -96,6 +95,8 @@ use self::outbox::{Change, Origin};
 use self::pool::Pool;
 use self::requests::ReceiveRequest;
 use self::sharing::Sharing;
+pub use keyless_shares::storage;
+
 use self::storage::{Durability, Storage, StorageError, Table, Write};
 use crate::keys::fallback::FallbackTerms;
 

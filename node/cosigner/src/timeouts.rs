@@ -31,7 +31,7 @@ impl Timeout {
         Self { work: self.work + work, ..self }
     }
 
-    /// The same wait within a payment. It grows in proportion to a signing timeout above the default.
+    /// The same wait on a member that may be slow. It grows in proportion to a signing timeout above the default.
     pub fn within(self, signing_timeout: Duration) -> Self {
         let factor = signing_timeout.div_duration_f64(DEFAULT_SIGNING_TIMEOUT).max(1.0);
         Self { work: self.work.mul_f64(factor), ..self }

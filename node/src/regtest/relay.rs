@@ -4,20 +4,17 @@
 
 use keyless_kernel::Kernel;
 use keyless_p2p::bitcoin::handle::Handle;
-
-/// The methods by which tests compare nodes.
-const COMPARING: [&str; 5] =
-    ["getbestblockhash", "getblockchaininfo", "getblockcount", "getmempoolinfo", "getrawmempool"];
-const MINING: [&str; 3] = ["generateblock", "generatetoaddress", "generatetodescriptor"];
+use keyless_rpc::methods::{RelayWait, relay_wait};
 
 /// Runs one of Core's RPC methods. Waits for a pause in the relay before a query of the tip or mempool, and after mining.
 pub fn in_step_with_peers<T>(network: &Handle, kernel: &Kernel, method: &str, call: impl FnOnce() -> T) -> T {
-    if COMPARING.contains(&method) && network.has_peers() {
+    let wait = network.has_peers().then(|| relay_wait(method)).flatten();
+    if wait == Some(RelayWait::Before) {
         network.await_relay_pause();
     }
     let result = call();
     // The network hears of a new tip through Core's queue of notifications.
-    if MINING.contains(&method) && network.has_peers() && kernel.sync_notifications().is_ok() {
+    if wait == Some(RelayWait::After) && kernel.sync_notifications().is_ok() {
         network.await_relay_pause();
     }
     result

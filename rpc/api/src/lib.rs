@@ -15,6 +15,7 @@ pub mod proof_check;
 pub mod proofs;
 pub mod quorum;
 pub mod scans;
+mod session_state;
 pub mod shape;
 pub mod shares;
 pub mod upkeep;

@@ -2,6 +2,7 @@
 
 use crate::approvals::Obstacle;
 use crate::prelude::*;
+pub use crate::session_state::SessionState;
 
 /// `getquoruminfo`.
 #[result]
@@ -271,7 +272,7 @@ pub struct Session {
     /// change of shares, new wallet or import that had to wait for approval).
     pub kind: String,
     /// The current step. For a "payment" or a "change": "under way", "done" or "failed".
-    pub state: String,
+    pub state: SessionState,
     /// The peer ID of the member that runs the session.
     pub coordinator: String,
     /// The peer IDs of the participants.

@@ -11,8 +11,8 @@ use super::http;
 use super::names::names;
 use super::options::Options;
 use super::text_file;
-use crate::code;
 use crate::json::Value;
+use crate::{code, methods};
 
 const DEFAULT_HOST: &str = "127.0.0.1";
 const DEFAULT_TIMEOUT_SECS: i64 = 900;
@@ -26,7 +26,7 @@ const PAYMENT_GOES_ON: &str = "The payment may still be made: see listsigningses
 
 /// Whether a request makes a payment that its retry would join.
 fn is_payment(request: &Value) -> bool {
-    matches!(request.member("method").val_str(), "sendtoaddress" | "sendmany" | "send")
+    methods::declaration(request.member("method").val_str()).is_some_and(|declared| declared.joins_repeats)
 }
 
 /// Whether a reply, or any reply of a batch, reports the warm-up. This program's batches only read, so they can be repeated.

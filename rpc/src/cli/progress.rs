@@ -3,7 +3,7 @@
 use std::sync::mpsc::{RecvTimeoutError, channel};
 
 use keyless_api::approvals::ObstacleType;
-use keyless_api::quorum::Session;
+use keyless_api::quorum::{Session, SessionState};
 
 use super::format::{duration, now};
 use super::members::Members;
@@ -57,7 +57,7 @@ pub fn run(node: &Node<'_>, words: &[String]) -> Result<Outcome, CliError> {
         let outcome = outcome.map(|text| format!(": {text}")).unwrap_or_default();
         say(&format!("{} {}{outcome}", title(session), session.state));
         say_warnings(&session.warnings);
-        code |= u8::from(session.state == "failed");
+        code |= u8::from(session.state == SessionState::Failed);
     }
     say("Nothing is under way.");
     Ok(Outcome { text: String::new(), code })
@@ -107,7 +107,7 @@ pub fn activity(node: &Node<'_>) -> Result<Option<String>, CliError> {
 
 /// Whether a session has not ended and is worth the operator's attention.
 fn is_open(session: &Session) -> bool {
-    !matches!(session.state.as_str(), "done" | "failed") && !matches!(session.kind.as_str(), "lease" | "probe")
+    !session.state.has_ended() && !matches!(session.kind.as_str(), "lease" | "probe")
 }
 
 fn title(session: &Session) -> &'static str {
@@ -121,8 +121,8 @@ fn title(session: &Session) -> &'static str {
 
 fn session_progress(session: &Session, members: &Members) -> String {
     let awaited = members.list(&session.waiting_for);
-    let state = match session.state.as_str() {
-        "under way" if session.kind == "change" && !awaited.is_empty() => "waiting for approval",
+    let state = match &session.state {
+        SessionState::UnderWay if session.kind == "change" && !awaited.is_empty() => &SessionState::WaitingForApproval,
         state => state,
     };
     let age = duration(now().saturating_sub(session.started));

@@ -60,7 +60,7 @@ fn wallet_lines(
     let policy = wallet.policy()?;
     let checklist = Checklist::new(quorum, &info, &policy);
     let mut sessions = wallet.sessions()?;
-    sessions.retain(|session| !matches!(session.state.as_str(), "done" | "failed"));
+    sessions.retain(|session| !session.state.has_ended());
     let view = View {
         quorum,
         members,

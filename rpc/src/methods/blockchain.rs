@@ -10,10 +10,10 @@ pub(super) const METHODS: &[Declaration] = &[
         line("type"),
         json("options").inner(params![either("rollback"), json("in_memory")])
     ]),
-    kernel("getbestblockhash", Blockchain, Viewer, Quick).brief(),
+    kernel("getbestblockhash", Blockchain, Viewer, Quick).compares_nodes().brief(),
     kernel("getblock", Blockchain, Viewer, Quick).params(params![text("blockhash"), json("verbosity|verbose")]).brief(),
-    kernel("getblockchaininfo", Blockchain, Viewer, Quick).brief(),
-    kernel("getblockcount", Blockchain, Viewer, Quick).brief(),
+    kernel("getblockchaininfo", Blockchain, Viewer, Quick).compares_nodes().brief(),
+    kernel("getblockcount", Blockchain, Viewer, Quick).compares_nodes().brief(),
     kernel("getblockfilter", Blockchain, Viewer, Quick).params(params![text("blockhash"), text("filtertype")]),
     kernel("getblockfrompeer", Blockchain, Administrator, Quick).params(params![text("blockhash"), json("peer_id")]),
     kernel("getblockhash", Blockchain, Viewer, Quick).params(params![json("height")]).brief(),
@@ -33,8 +33,10 @@ pub(super) const METHODS: &[Declaration] = &[
     kernel("getmempoolcluster", Blockchain, Viewer, Quick).params(params![text("txid")]),
     kernel("getmempooldescendants", Blockchain, Viewer, Quick).params(params![text("txid"), json("verbose")]),
     kernel("getmempoolentry", Blockchain, Viewer, Quick).params(params![text("txid")]).brief(),
-    kernel("getmempoolinfo", Blockchain, Viewer, Quick).brief(),
-    kernel("getrawmempool", Blockchain, Viewer, Quick).params(params![json("verbose"), json("mempool_sequence")]),
+    kernel("getmempoolinfo", Blockchain, Viewer, Quick).compares_nodes().brief(),
+    kernel("getrawmempool", Blockchain, Viewer, Quick)
+        .compares_nodes()
+        .params(params![json("verbose"), json("mempool_sequence")]),
     kernel("gettxout", Blockchain, Viewer, Quick)
         .params(params![text("txid"), json("n"), json("include_mempool")])
         .brief(),

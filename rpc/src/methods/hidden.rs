@@ -33,17 +33,17 @@ pub(super) const METHODS: &[Declaration] = &[
     kernel("estimaterawfee", Hidden, Viewer, Quick).params(params![json("conf_target"), json("threshold")]),
     kernel("exportasmap", Network, Administrator, Quick).params(params![text("path")]),
     kernel("generate", Hidden, Administrator, Quick),
-    kernel("generateblock", Hidden, Administrator, Quick).params(params![
+    kernel("generateblock", Hidden, Administrator, Quick).mines().params(params![
         text("output"),
         json("transactions"),
         json("submit")
     ]),
-    kernel("generatetoaddress", Hidden, Administrator, Quick).params(params![
+    kernel("generatetoaddress", Hidden, Administrator, Quick).mines().params(params![
         json("nblocks"),
         text("address"),
         json("maxtries")
     ]),
-    kernel("generatetodescriptor", Hidden, Administrator, Quick).params(params![
+    kernel("generatetodescriptor", Hidden, Administrator, Quick).mines().params(params![
         json("num_blocks"),
         text("descriptor"),
         json("maxtries")

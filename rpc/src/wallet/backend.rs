@@ -38,7 +38,7 @@ pub use health::{Health, HealthReason, HealthState, MemberState};
 pub use members::{DecodedSetupCode, MemberLabel, SetupRequest, SetupState};
 pub use payments::{ApprovalContext, EarlierAnswer, PaymentOutcome, PaymentRecord, PaymentVersion};
 #[doc(hidden)]
-pub use query::Asked;
+pub use query::{NodeQuery, Pending, WalletQuery};
 pub(crate) use query::{ask, ask_node};
 pub use records::{
     BackupStatus, Balances, BlockRef, BookEntries, BookEntry, CoinState, DescriptorView, InBlock, KeyView, Ledger,
@@ -351,7 +351,7 @@ pub trait Wallets: Send + Sync {
     }
     /// Answers the queries that need no loaded wallet, as [`WalletHandle::answer`] does those that need one.
     #[doc(hidden)]
-    async fn answer(&self, _asked: &mut Asked) {}
+    async fn answer(&self, _query: NodeQuery) {}
 }
 
 const NO_REVIEWED_PAYMENTS: &str = "Error: this wallet does not support sendpsbt";
@@ -504,7 +504,7 @@ pub trait WalletHandle: Guarded {
     async fn synced(&self) -> Result<()>;
     /// Answers the queries that the wallet knows. All new work goes through here, and these traits gain no more methods.
     #[doc(hidden)]
-    async fn answer(&self, _asked: &mut Asked) {}
+    async fn answer(&self, _query: WalletQuery) {}
     /// Reads the ledger under its lock: short work only, and no `await`.
     fn read(&self, f: &mut dyn FnMut(&dyn Ledger));
 

@@ -33,8 +33,7 @@ pub(super) async fn importdescriptors(ctx: Ctx, args: Args) -> RpcResult {
     let requests = args.arr(0)?;
     let (tip_time, now) = tip_times(&ctx, wallet.as_ref()).await?;
     let mut lowest = tip_time;
-    let mut rescan = false;
-    let mut out = Vec::with_capacity(requests.len());
+    let mut answers = Answers::default();
     let mut malformed = None;
     for request in requests {
         let mut warnings = Vec::new();
@@ -45,8 +44,14 @@ pub(super) async fn importdescriptors(ctx: Ctx, args: Args) -> RpcResult {
             }
             Err(error) => Err(error),
         };
-        let done = match read {
-            Ok(request) => import_one(&ctx, wallet.as_ref(), request, &mut warnings).await,
+        let outcome = match read {
+            Ok(request) => {
+                // The check of an unused() descriptor depends on the keys that came before it.
+                if request.branches.iter().any(|branch| !branch.has_scripts) {
+                    answers.import_queued(wallet.as_ref()).await;
+                }
+                import_or_queue(&ctx, wallet.as_ref(), request, &mut warnings).await
+            }
             Err(error) if matches!(error.code, code::RPC_TYPE_ERROR | code::RPC_MISC_ERROR) => {
                 // Unlike Core, still scan for the descriptors that were imported before this one.
                 malformed = Some(error);
@@ -54,16 +59,11 @@ pub(super) async fn importdescriptors(ctx: Ctx, args: Args) -> RpcResult {
             }
             Err(error) => Err(error),
         };
-        rescan |= done.is_ok();
-        let mut answer = Value::obj().with("success", done.is_ok());
-        if let Err(error) = done {
-            answer.push("error", Explained::from(error).to_value());
-        }
-        if !warnings.is_empty() {
-            answer.push("warnings", Value::arr(warnings));
-        }
-        out.push(answer);
+        answers.push(outcome, warnings);
     }
+    answers.import_queued(wallet.as_ref()).await;
+    let rescan = answers.rows.iter().any(|answer| answer.error.is_none());
+    let mut out = Vec::from_iter(answers.rows.into_iter().map(Answer::into_value));
     if rescan {
         let scanned = wallet.rescan_from(u64::try_from(lowest).unwrap_or_default()).await?;
         let scanned = i64::try_from(scanned).unwrap_or(i64::MAX);
@@ -78,6 +78,57 @@ pub(super) async fn importdescriptors(ctx: Ctx, args: Args) -> RpcResult {
         }
     }
     malformed.map_or(Ok(Value::Arr(out)), Err)
+}
+
+/// The answer to one request.
+struct Answer {
+    error: Option<RpcError>,
+    warnings: Vec<String>,
+}
+
+impl Answer {
+    fn into_value(self) -> Value {
+        let mut answer = Value::obj().with("success", self.error.is_none());
+        if let Some(error) = self.error {
+            answer.push("error", Explained::from(error).to_value());
+        }
+        if !self.warnings.is_empty() {
+            answer.push("warnings", Value::arr(self.warnings));
+        }
+        answer
+    }
+}
+
+/// The answers so far. Requests are queued and imported together, so that their private keys take one ceremony.
+#[derive(Default)]
+struct Answers {
+    rows: Vec<Answer>,
+    /// Each with the position of its row.
+    queued: Vec<(usize, DescriptorRequest)>,
+}
+
+impl Answers {
+    fn push(&mut self, outcome: Result<Option<DescriptorRequest>>, warnings: Vec<String>) {
+        let error = outcome.map(|queued| self.queued.extend(queued.map(|request| (self.rows.len(), request)))).err();
+        self.rows.push(Answer { error, warnings });
+    }
+
+    async fn import_queued(&mut self, wallet: &dyn WalletHandle) {
+        let Some(scripts) = wallet.scripts().filter(|_| !self.queued.is_empty()) else { return };
+        let rows = Vec::from_iter(self.queued.iter().map(|(position, request)| (*position, request.desc.clone())));
+        let requests = self.queued.drain(..).map(|(_, request)| request).collect();
+        for ((position, text), outcome) in rows.into_iter().zip(scripts.import_descriptors(requests).await) {
+            let row = &mut self.rows[position];
+            match outcome {
+                Ok(done) => row.warnings.extend((done == Imports::NotActive).then(|| NOT_ACTIVE.to_owned())),
+                Err(error) => row.error = Some(not_added(&text, &error)),
+            }
+        }
+    }
+}
+
+fn not_added(text: &str, error: &RpcError) -> RpcError {
+    error.reworded(format!("Could not add descriptor '{text}': {}", error.message))
 }
 
 /// What Core thinks of blocks that are missing.
@@ -214,19 +265,19 @@ async fn read_request<'a>(
     Ok(Request { text, timestamp, wanted, parsed, branches, range })
 }
 
-async fn import_one(
+/// Checks a request. Returns it for a wallet with a script engine, and otherwise imports it.
+async fn import_or_queue(
     ctx: &Ctx,
     wallet: &dyn WalletHandle,
     request: Request<'_>,
     warnings: &mut Vec<String>,
-) -> Result<()> {
+) -> Result<Option<DescriptorRequest>> {
     let Request { text, timestamp, wanted, parsed, branches, range } = request;
     let takes_keys = wallet.scripts().is_some() && wallet.settings().private_keys_enabled;
     refuse_combinations(text, &wanted, &parsed, takes_keys)?;
-    let not_added = |error: RpcError| error.reworded(format!("Could not add descriptor '{text}': {}", error.message));
-    if let Some(scripts) = wallet.scripts() {
+    if wallet.scripts().is_some() {
         branches.iter().try_for_each(|branch| check_branch(wallet, branch, warnings))?;
-        let request = DescriptorRequest {
+        return Ok(Some(DescriptorRequest {
             desc: text.to_owned().into(),
             timestamp: u64::try_from(timestamp).unwrap_or(1),
             active: wanted.active,
@@ -234,10 +285,7 @@ async fn import_one(
             label: Some(wanted.label),
             range: Some(range.start..range.end),
             next_index: Some(range.next),
-        };
-        let done = scripts.import_descriptor(request).await.map_err(not_added)?;
-        warnings.extend((done == Imports::NotActive).then(|| NOT_ACTIVE.to_owned()));
-        return Ok(());
+        }));
     }
     for (branch, desc) in parsed.descs.iter().enumerate() {
         ensure_expandable(ctx, desc, parsed.ranged).await?;
@@ -256,10 +304,10 @@ async fn import_one(
             end: range.end,
             next_index: range.next,
         };
-        let done = wallet.import(import).await.map_err(not_added)?;
+        let done = wallet.import(import).await.map_err(|error| not_added(text, &error))?;
         warnings.extend((done == Imports::NotActive).then(|| NOT_ACTIVE.to_owned()));
     }
-    Ok(())
+    Ok(None)
 }
 
 /// Checks that one branch of a descriptor suits the wallet.

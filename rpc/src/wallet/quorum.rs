@@ -334,5 +334,6 @@ async fn abortsigningsession(ctx: Ctx, args: Args) -> Result<Aborted> {
 fn session_row(session: SigningSession) -> Session {
     let SigningSession { id, kind, state, coordinator, signers, txid, started, expires, waiting_for, error } = session;
     let txid = txid.map(|txid| txid.to_string());
+    let state = state.into();
     Session { id, kind, state, coordinator, signers, txid, started, expires, waiting_for, error, ..Session::default() }
 }

@@ -75,7 +75,7 @@ fn held(quorum: &Quorum) -> [Value; 2] {
 
 #[test]
 fn a_liar_in_a_ceremony_is_named_and_leaves_all_shares_as_they_were() {
-    let mut quorum = Quorum::start(2, 3, Discovery::Static);
+    let mut quorum = Quorum::configured(2, 3, Discovery::Static).conf(super::SHORT_TIMEOUTS).started();
     quorum.create_wallet("w");
     let own = quorum.wallet(0, "w").call("getnewaddress", json!([]));
     quorum.members[0].call("generatetoaddress", json!([110, own]));

@@ -5,7 +5,6 @@ use std::net::{SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use keyless_tests::quorum::Discovery;
 use keyless_tests::{Daemon, Quorum};
 use serde_json::json;
 
@@ -43,8 +42,7 @@ fn push(door: SocketAddr, came: &AtomicUsize) {
 
 #[test]
 fn a_thousand_strangers_at_the_door_hinder_no_payment() {
-    let quorum = Quorum::start(2, 3, Discovery::Static);
-    quorum.create_wallet("w");
+    let quorum = Quorum::with_wallet();
     let wallet = quorum.wallet(0, "w");
     let own = wallet.call("getnewaddress", json!([]));
     quorum.members[0].call("generatetoaddress", json!([PAYMENTS + 100, own]));

@@ -125,7 +125,7 @@ fn beside_two(quorum: &Quorum, shares: &Shares, liars: &mut [Rogue]) -> Vec<(Dur
 
 #[test]
 fn one_or_two_liars_of_five_stop_no_payment_and_no_honest_member_is_blamed() {
-    let mut quorum = Quorum::start(3, 5, Discovery::Static);
+    let mut quorum = Quorum::configured(3, 5, Discovery::Static).conf(super::SHORT_TIMEOUTS).started();
     quorum.create_wallet("w");
     fund(&quorum, 1);
     let shares = Shares::of(&quorum);

@@ -102,7 +102,7 @@ fn pay(quorum: &Quorum, rogue: &mut Rogue, behaviour: Behaviour, kind: AddressTy
 
 #[test]
 fn signing_finishes_beside_a_malicious_signer_and_no_honest_member_is_blamed() {
-    let mut quorum = Quorum::start(2, 3, Discovery::Static);
+    let mut quorum = Quorum::configured(2, 3, Discovery::Static).conf(super::SHORT_TIMEOUTS).started();
     make_wallets(&quorum, &WALLETS);
     let wallets: Vec<(&str, Shares)> = WALLETS.iter().map(|name| (*name, Shares::in_wallet(&quorum, name))).collect();
     let mut wallets = wallets.into_iter();

@@ -3,14 +3,12 @@
 use std::time::Duration;
 
 use keyless_tests::Quorum;
-use keyless_tests::quorum::Discovery;
 use keyless_tests::wait::until_true;
 use serde_json::{Value, json};
 
 #[test]
 fn lastblock_waits_for_the_other_members_or_for_the_operator() {
-    let quorum = Quorum::start(2, 3, Discovery::Static);
-    quorum.create_wallet("w");
+    let quorum = Quorum::with_wallet();
     let (node, shop) = (&quorum.members[2], quorum.wallet(2, "w"));
     let address = shop.call("getnewaddress", json!([]));
     let poll = |cursor: &Value| shop.call("listsinceblock", json!([cursor]));

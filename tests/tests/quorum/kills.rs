@@ -12,7 +12,7 @@ use keyless_tests::wait::{until, until_true};
 use keyless_tests::{Daemon, Quorum, RpcClient, RpcFailure, sat};
 use serde_json::{Value, json};
 
-use super::{TYPES, address, fund};
+use super::{TYPES, address, funded};
 
 /// All agree, and a member is back, within this; other builds may take the CPU.
 const SETTLED: Duration = Duration::from_secs(90);
@@ -148,9 +148,7 @@ fn no_nonce_twice(quorum: &Quorum) {
 
 #[test]
 fn a_member_killed_while_signing_leaves_no_coin_stuck() {
-    let mut quorum = Quorum::start(2, 3, Discovery::Static);
-    quorum.create_wallet("w");
-    fund(&quorum, "w");
+    let mut quorum = funded();
     let mut killer = Killer::new(30);
     let mut paid = BTreeSet::new();
     while killer.goes_on() {
@@ -258,9 +256,7 @@ fn signs(quorum: &Quorum, name: &str, dice: &mut StdRng) {
 
 #[test]
 fn a_member_killed_while_its_share_is_copied_or_restored_loses_neither() {
-    let mut quorum = Quorum::start(2, 3, Discovery::Static);
-    quorum.create_wallet("w");
-    fund(&quorum, "w");
+    let mut quorum = funded();
     let folder = tempfile::tempdir().unwrap();
     let keys = |wallet: &RpcClient| {
         let info = wallet.call("getquoruminfo", json!([]));
@@ -311,9 +307,7 @@ fn a_member_killed_while_its_share_is_copied_or_restored_loses_neither() {
 
 #[test]
 fn a_machine_that_is_gone_comes_back_on_another_from_its_copy_alone() {
-    let mut quorum = Quorum::start(2, 3, Discovery::Static);
-    quorum.create_wallet("w");
-    fund(&quorum, "w");
+    let mut quorum = funded();
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("copy");
     quorum.wallet(0, "w").call("backupwallet", json!([file]));

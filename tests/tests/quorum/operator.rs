@@ -105,8 +105,7 @@ fn question(wallet: &RpcClient) -> Value {
 
 #[test]
 fn a_payment_that_nobody_waits_for_is_followed_to_its_end() {
-    let mut quorum = Quorum::start(2, 3, Discovery::Static);
-    quorum.create_wallet("w");
+    let mut quorum = Quorum::with_wallet();
     let wallet = quorum.wallet(0, "w");
     let own = address(&wallet, "bech32m");
     mine(&quorum, 0, 101, &own);
@@ -188,8 +187,7 @@ fn a_payment_that_nobody_waits_for_is_followed_to_its_end() {
 
 #[test]
 fn a_member_that_did_not_sign_a_payment_knows_from_its_mempool_whom_the_coin_was_signed_for() {
-    let quorum = Quorum::start(2, 3, Discovery::Static);
-    quorum.create_wallet("w");
+    let quorum = Quorum::with_wallet();
     let (wallet, bystander) = (quorum.wallet(0, "w"), quorum.wallet(2, "w"));
     mine(&quorum, 0, 101, &address(&wallet, "bech32m"));
     let policy = |rules: Value| json!([{"max_fee": 0.01, "max_tip_age": null, "resign": false, "rules": rules}]);

@@ -1,6 +1,5 @@
 //! A script tells the outcomes of its calls apart by `error.data` and `error_reason`, without reading a message.
 
-use keyless_tests::quorum::Discovery;
 use keyless_tests::wait::{until, until_true};
 use keyless_tests::{Quorum, RpcClient};
 use serde_json::{Value, json};
@@ -57,8 +56,7 @@ fn check_waiting_change(quorum: &Quorum) {
 
 #[test]
 fn every_outcome_has_its_reason() {
-    let mut quorum = Quorum::start(2, 3, Discovery::Static);
-    quorum.create_wallet("w");
+    let mut quorum = Quorum::with_wallet();
     let wallets = [0, 1, 2].map(|member| quorum.wallet(member, "w"));
     let (payer, others, to) = (&wallets[0], &wallets[1..], payee(1));
     mine(&quorum, 0, 105, &address(payer, "bech32m"));

@@ -268,7 +268,9 @@ fn a_dead_disk_takes_the_folder_the_words_and_one_command() {
     company.await_backups(2);
     assert!(WALLETS.iter().all(|wallet| company.info(2, wallet)["epoch"] == 2), "one repair for each wallet");
     assert!(!company.warnings(0).contains("backup_key_changed"));
-    until_true("bob has the new shares", DEADLINE, || WALLETS.iter().all(|wallet| company.info(1, wallet)["epoch"] == 2));
+    until_true("bob has the new shares", DEADLINE, || {
+        WALLETS.iter().all(|wallet| company.info(1, wallet)["epoch"] == 2)
+    });
     // A stop writes the backups that are due.
     company.quorum.members[1].stop();
     for wallet in WALLETS {

@@ -1,6 +1,5 @@
 //! Who is in a quorum, changed by RPC alone while its nodes run: somebody joins, somebody leaves, and one loses all it had.
 
-use keyless_tests::quorum::Discovery;
 use keyless_tests::wait::until_true;
 use keyless_tests::{Daemon, Quorum};
 use serde_json::{Value, json};
@@ -44,8 +43,7 @@ fn pays(member: &Daemon, peer: &Daemon, to: &str) {
 
 #[test]
 fn members_come_and_go_and_a_lost_one_is_replaced_while_the_others_run() {
-    let mut quorum = Quorum::start(2, 3, Discovery::Static);
-    quorum.create_wallet("w");
+    let mut quorum = Quorum::with_wallet();
     let wallet = quorum.wallet(0, "w");
     let own = address(&wallet, "bech32m");
     mine(&quorum, 0, 110, &own);

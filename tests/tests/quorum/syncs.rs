@@ -8,7 +8,6 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use keyless_tests::machine::lacks;
-use keyless_tests::quorum::Discovery;
 use keyless_tests::wait::until_polling;
 use keyless_tests::{Quorum, RpcFailure};
 use serde_json::{Value, json};
@@ -125,8 +124,7 @@ pub(super) fn attach_strace(pid: u32, options: &[&str]) -> Child {
 fn a_member_killed_at_any_wait_for_its_disk_comes_back() {
     let only = std::env::var("KEYLESS_SYNCS_IN").ok();
     let (chosen, most) = only.as_deref().map_or(("Repair", 1), |only| (only, u32::MAX));
-    let mut quorum = Quorum::start(2, 3, Discovery::Static);
-    quorum.create_wallet("w");
+    let mut quorum = Quorum::with_wallet();
     for ceremony in Ceremony::ALL.into_iter().filter(|one| chosen == "all" || format!("{one:?}") == chosen) {
         for call in SYNCS {
             let mut kills = 0;

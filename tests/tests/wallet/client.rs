@@ -1,7 +1,6 @@
 //! keyless-cli under the name that scripts call, and what it adds.
 
 use keyless_tests::daemon::built;
-use keyless_tests::quorum::Discovery;
 use keyless_tests::{Daemon, Quorum};
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
@@ -32,8 +31,7 @@ fn the_version_is_cores_on_the_first_line_and_our_own_on_the_second() {
 
 #[test]
 fn a_link_named_bitcoin_cli_works_and_quorum_shows_who_is_there() {
-    let mut quorum = Quorum::start(2, 3, Discovery::Static);
-    quorum.create_wallet("w");
+    let mut quorum = Quorum::with_wallet();
     let folder = tempfile::tempdir().unwrap();
     let client = folder.path().join("bitcoin-cli");
     std::os::unix::fs::symlink(built("keyless-cli"), &client).unwrap();

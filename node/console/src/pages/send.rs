@@ -13,7 +13,7 @@ use axum::response::Response;
 use keyless_api::approvals::view::Purpose;
 use keyless_api::approvals::{ObstacleType, Request};
 use keyless_api::books::{Entry, History, Status};
-use keyless_api::quorum::Session;
+use keyless_api::quorum::{Session, SessionState};
 use maud::{Markup, html};
 use serde_json::json;
 
@@ -51,12 +51,12 @@ async fn status(page: &Page) -> CallResult<(Option<Purpose>, Markup)> {
         CallError::invalid("This payment is no longer listed. Look for it in Approvals and the history.")
     })?;
     let is_signing = |session: &&Session| session.kind == "transaction" && session.txid == payment.txid;
-    let step = sessions.iter().find(is_signing).map(|session| session.state.as_str());
+    let step = sessions.iter().find(is_signing).map(|session| &session.state);
     let obstacle = payment.obstacle.as_ref();
-    let (current, tone, state) = match (payment.state.as_str(), step) {
-        ("done", _) => (4, Tone::Good, "Sent"),
-        ("failed", _) => (0, Tone::Bad, failure::title(payment)),
-        (_, Some("signing")) => (2, Tone::Plain, "Signing"),
+    let (current, tone, state) = match (&payment.state, step) {
+        (SessionState::Done, _) => (4, Tone::Good, "Sent"),
+        (SessionState::Failed, _) => (0, Tone::Bad, failure::title(payment)),
+        (_, Some(SessionState::Signing)) => (2, Tone::Plain, "Signing"),
         _ if obstacle.is_some_and(|obstacle| obstacle.kind == ObstacleType::Coins) => {
             (0, Tone::Warn, "Waiting for coins")
         }
@@ -65,17 +65,19 @@ async fn status(page: &Page) -> CallResult<(Option<Purpose>, Markup)> {
             (1, Tone::Warn, "Waiting for members")
         }
         (_, None) if obstacle.is_none() => (0, Tone::Plain, "Preparing"),
-        (_, None | Some("waiting for approval")) => (1, Tone::Warn, "Waiting for approval"),
+        (_, None | Some(SessionState::WaitingForApproval)) => (1, Tone::Warn, "Waiting for approval"),
         (_, Some(_)) => (1, Tone::Plain, "Asking the members"),
     };
     let stages = ["Select coins", "Members check it and approve", "Members sign", "Broadcast"];
     let txid = payment.txid.as_deref().unwrap_or_default();
     // A session ends with the broadcast, so only the history knows of a later cancellation or replacement.
-    let row = if payment.state == "done" && !txid.is_empty() { history_row(page, txid).await? } else { None };
+    let row =
+        if payment.state == SessionState::Done && !txid.is_empty() { history_row(page, txid).await? } else { None };
     let subject = Subject::find(page, payment, row.as_ref()).await;
     let purpose = subject.as_ref().map(|subject| subject.purpose);
     let noun = purpose.map_or("request", Purpose::noun);
-    let is_settled = payment.state == "failed" || row.as_ref().is_some_and(|row| row.status != Status::Unconfirmed);
+    let is_settled =
+        payment.state == SessionState::Failed || row.as_ref().is_some_and(|row| row.status != Status::Unconfirmed);
     let superseded = row.filter(|row| !history::counts_toward_balance(row.status));
     let state = superseded.as_ref().map_or_else(|| badge(tone, state), history::status);
     let requests =

@@ -168,7 +168,7 @@ pub fn link(quorum: &Quorum, a: &Member, b: &Member) -> Link {
 /// The sessions in progress for the page's wallet, or nothing if there are none.
 pub async fn sessions(page: &Page) -> Markup {
     let all = page.rpc.get::<Vec<Session>>("listsigningsessions").await.unwrap_or_default();
-    let is_open = |session: &&Session| !matches!(session.state.as_str(), "done" | "failed");
+    let is_open = |session: &&Session| !session.state.has_ended();
     let open: Vec<&Session> = all.iter().filter(is_open).collect();
     // A payment's row stands for its signing session, and address leases need nobody's attention.
     let is_paid_by = |session: &Session, other: &Session| other.kind == "payment" && other.txid == session.txid;
@@ -207,7 +207,7 @@ fn session_row(page: &Page, session: &Session, records: &[PaymentRequest]) -> Ma
         tr id={ "session-" (id) } {
             td { strong { (kind) } }
             td {
-                (badge(Tone::Plain, &capitalized(&session.state)))
+                (badge(Tone::Plain, &capitalized(session.state.as_str())))
                 @if let Some(obstacle) = &session.obstacle { p.muted { (steps::obstacle(page, obstacle)) } }
             }
             td data-label=[(!session.waiting_for.is_empty()).then_some("Waiting for")] {

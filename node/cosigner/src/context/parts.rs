@@ -332,7 +332,7 @@ impl Transport<'_> {
             id: header.session,
             wallet: (header.wallet != NO_WALLET).then_some(header.wallet),
             kind,
-            state: "starting",
+            state: "starting".into(),
             coordinator,
             signers: Vec::new(),
             txid: None,

@@ -358,7 +358,7 @@ pub async fn exchange_status(cx: Gossip<'_>, member: MemberId) {
     if !channel.send(member, 0, &Message::Probe) {
         return;
     }
-    let received = channel.next(channel.deadline(STATUS_REPLY)).await;
+    let received = channel.next(channel.deadline(STATUS_REPLY.within(cx.settings.signing_timeout))).await;
     survey::note_reply(cx.chain, cx.shares, member, &received);
     let Received::Message(_, Message::Status(status)) = received else {
         return;

@@ -194,7 +194,7 @@ async fn preflight(
     invitation: &Invitation,
 ) -> Result<Contributions, QuorumError> {
     let mut parts = Contributions::from([(cx.me(), entropy::bytes())]);
-    let deadline = channel.deadline(KEYGEN_PREFLIGHT);
+    let deadline = channel.deadline(KEYGEN_PREFLIGHT.within(cx.settings.signing_timeout));
     let header = cx.peers.fresh_header(NO_WALLET, Epoch(0));
     let surveyed = survey::ask(cx, header, channel.others(), &BTreeSet::new(), KEYGEN_PREFLIGHT).await?.for_ceremony();
     let surveyed = fallback::require_support(surveyed, cx.peers, invitation);
@@ -237,7 +237,9 @@ pub async fn on_invitation(cx: KeyGeneration<'_>, from: MemberId, header: Sessio
     let part = entropy::bytes();
     channel.send(from, 0, &Message::Join(part));
     let result: Result<_, QuorumError> = async {
-        let begun = channel.await_begin(from, KEYGEN_BEGIN, |_| true, ceremony_failed).await?;
+        let begun = channel
+            .await_begin(from, KEYGEN_BEGIN.within(cx.settings.signing_timeout), |_| true, ceremony_failed)
+            .await?;
         if !contributions::are_complete(&begun.0, roster.members(), &cx.me(), &part) {
             return Err(ceremony_failed(CeremonyFailure::ContributionDropped("the ceremony's ID")));
         }

@@ -77,6 +77,7 @@ pub(crate) async fn ask(
     timeout: Timeout,
 ) -> Result<Survey, QuorumError> {
     let info = cx.session_info(&header, SessionKind::Probe, cx.me());
+    let timeout = timeout.within(cx.settings.signing_timeout);
     let inbox = cx.sessions.open_own(info, timeout.work).await.map_err(|_| QuorumError::Busy)?;
     let channel = Session::new(cx.peers, header, inbox, how.union(keys).copied());
     let deadline = channel.deadline(timeout);
@@ -227,7 +228,7 @@ pub(crate) async fn answers<T>(
     let channel = Session::new(cx.peers, header, inbox, members.iter().copied());
     let mut replies = Gather::send(&channel, question);
     let mut results = Vec::new();
-    let deadline = channel.deadline(OUTCOME_REPLY);
+    let deadline = channel.deadline(OUTCOME_REPLY.within(cx.settings.signing_timeout));
     while !is_enough(&results)
         && let Ok(Some(reply)) = replies.next(deadline, |message| read(message).is_some()).await
     {

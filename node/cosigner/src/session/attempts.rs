@@ -9,7 +9,7 @@ use tss_wallet::{Epoch, MemberId, PublicKeys, SessionId, WalletId};
 use crate::env::Instant;
 use crate::session::evidence::Evidence;
 use crate::session::messenger::Messenger;
-use crate::session::table::{Inbound, Inbox, OpenError, SessionInfo};
+use crate::session::table::{Inbound, Inbox, OpenError, SessionInfo, SessionStep};
 use crate::wire::{Message, SessionHeader};
 
 /// An event received on any of the request's sessions.
@@ -78,7 +78,7 @@ impl<'a> Attempts<'a> {
     }
 
     /// Updates what `listsigningsessions` shows for a session.
-    pub fn show(&self, session: &SessionId, state: &'static str, signers: Vec<MemberId>, waiting: Vec<MemberId>) {
+    pub fn show(&self, session: &SessionId, state: SessionStep, signers: Vec<MemberId>, waiting: Vec<MemberId>) {
         self.inbox.change(session, |info| {
             info.state = state;
             info.signers = signers;

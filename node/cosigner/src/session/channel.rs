@@ -18,7 +18,7 @@ use crate::session::clock::{Deadline, LinkClock, slowest_transfer};
 use crate::session::early_messages::EarlyMessages;
 use crate::session::evidence::Evidence;
 use crate::session::messenger::Messenger;
-use crate::session::table::{Inbound, Inbox};
+use crate::session::table::{Inbound, Inbox, SessionStep};
 use crate::timeouts::{
     CEREMONY_BYTES_PER_MEMBER, CONNECT_GRACE, CONNECT_POLL, MIN_RETRANSMIT_GAP, RECONNECT_GRACE, RETRANSMIT_AFTER,
     Timeout,
@@ -182,7 +182,7 @@ impl<'a> Session<'a> {
         &self.others
     }
 
-    pub fn set_state(&self, state: &'static str, waiting_for: impl IntoIterator<Item = MemberId>) {
+    pub fn set_state(&self, state: impl Into<SessionStep>, waiting_for: impl IntoIterator<Item = MemberId>) {
         self.inbox.set_state(state, waiting_for);
     }
 

@@ -7,6 +7,7 @@ use tss_wallet::MemberId;
 use crate::error::{Missing, QuorumError};
 use crate::session::channel::{Received, Session};
 use crate::session::clock::Deadline;
+use crate::session::table::SessionStep;
 use crate::wire::Message;
 use crate::wire::contributions::Contributions;
 use crate::wire::refusal::Refusal;
@@ -26,7 +27,7 @@ pub struct Gather<'a> {
     unsent: BTreeSet<MemberId>,
     waiting: BTreeSet<MemberId>,
     /// What `listsigningsessions` shows meanwhile.
-    state: Option<&'static str>,
+    state: Option<SessionStep>,
 }
 
 impl<'a> Gather<'a> {
@@ -38,8 +39,8 @@ impl<'a> Gather<'a> {
     }
 
     /// Shows this state, and the members still waited for, in `listsigningsessions`.
-    pub fn showing(self, state: &'static str) -> Self {
-        Self { state: Some(state), ..self }
+    pub fn showing(self, state: impl Into<SessionStep>) -> Self {
+        Self { state: Some(state.into()), ..self }
     }
 
     /// The members that were asked and have not replied.

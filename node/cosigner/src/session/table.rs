@@ -64,13 +64,28 @@ impl SessionKind {
     }
 }
 
+/// The step that a session is in.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SessionStep {
+    WaitingForApproval,
+    Signing,
+    /// A step that is only shown to people.
+    Other(&'static str),
+}
+
+impl From<&'static str> for SessionStep {
+    fn from(text: &'static str) -> Self {
+        Self::Other(text)
+    }
+}
+
 /// One row of `listsigningsessions`.
 #[derive(Debug, Clone)]
 pub struct SessionInfo {
     pub id: SessionId,
     pub wallet: Option<WalletId>,
     pub kind: SessionKind,
-    pub state: &'static str,
+    pub state: SessionStep,
     pub coordinator: MemberId,
     pub signers: Vec<MemberId>,
     pub txid: Option<Txid>,
@@ -356,14 +371,15 @@ impl Inbox {
     }
 
     /// Records the session's progress. Ceremonies are slow, so their state changes are also logged.
-    pub fn set_state(&self, state: &'static str, waiting_for: impl IntoIterator<Item = MemberId>) {
+    pub fn set_state(&self, state: impl Into<SessionStep>, waiting_for: impl IntoIterator<Item = MemberId>) {
+        let state = state.into();
         let waiting_for: Vec<MemberId> = waiting_for.into_iter().collect();
         for id in &self.ids {
             self.change(id, |info| {
                 let news = info.state != state && info.kind.is_ceremony();
                 info.state = state;
                 info.waiting_for.clone_from(&waiting_for);
-                if news {
+                if news && let SessionStep::Other(state) = state {
                     let (kind, waiting_for) = (info.kind.as_str(), info.waiting_for.len());
                     tracing::info!(session = %id, kind, state, waiting_for, "ceremony");
                 }

@@ -48,6 +48,26 @@ struct Batch {
     needs_scan: bool,
 }
 
+/// What becomes of an import whose keys have to wait for approval.
+#[derive(Clone, Copy)]
+enum OnWait {
+    /// It is stored, and continues by itself.
+    Store,
+    Fail,
+}
+
+impl OnWait {
+    fn stored<'a>(self, call: &'a [&'a DescriptorRequest]) -> Option<&'a [&'a DescriptorRequest]> {
+        matches!(self, Self::Store).then_some(call)
+    }
+}
+
+/// Why the keys of the requests at these positions were not dealt.
+struct Undealt {
+    positions: Vec<usize>,
+    error: ImportError,
+}
+
 /// Imports descriptors into one wallet.
 pub(crate) struct Importer {
     ledger: Arc<SharedLedger>,
@@ -73,28 +93,76 @@ impl Importer {
     /// Imports one descriptor, with all its multipath branches, and opens its gap. If other operators must approve its keys,
     /// the import fails here and continues by itself.
     pub(crate) async fn import(&self, request: DescriptorRequest) -> Result<Imports, ImportError> {
-        self.import_one(&request, Some(&request)).await
+        let _importing = self.importing.lock().await;
+        self.import_one(&request, OnWait::Store).await
     }
 
-    async fn import_one(
-        &self,
-        request: &DescriptorRequest,
-        call: Option<&DescriptorRequest>,
-    ) -> Result<Imports, ImportError> {
+    /// [`Self::import`] for each request, with one ceremony and one approval for all their keys.
+    pub(crate) async fn import_each<E>(&self, requests: &[DescriptorRequest]) -> Vec<Result<Imports, E>>
+    where
+        E: From<ImportError> + Clone,
+    {
         let _importing = self.importing.lock().await;
+        let undealt = match self.deal_together(requests, OnWait::Store).await {
+            // One request may be at fault, or all together exceed a limit. Each then gets its own answer.
+            Ok(()) | Err(Undealt { error: ImportError::Dealing(QuorumError::InvalidImport(_)), .. }) => None,
+            Err(Undealt { positions, error }) => Some((positions, E::from(error))),
+        };
+        let mut outcomes = Vec::new();
+        for (position, request) in requests.iter().enumerate() {
+            outcomes.push(match &undealt {
+                Some((positions, error)) if positions.contains(&position) => Err(error.clone()),
+                _ => self.import_one(request, OnWait::Store).await.map_err(E::from),
+            });
+        }
+        outcomes
+    }
+
+    /// Deals the keys that these requests lack, if more than one does. Their imports then need no ceremony.
+    async fn deal_together(&self, requests: &[DescriptorRequest], on_wait: OnWait) -> Result<(), Undealt> {
+        let mut positions = Vec::new();
+        let mut secrets = Vec::new();
+        let mut records = Vec::new();
+        for (position, request) in requests.iter().enumerate().filter(|_| requests.len() > 1) {
+            let mut batch = Batch::default();
+            // An invalid request gets its error when it is imported.
+            let lacking = self.prepare(request, false, &mut batch).and_then(|()| self.new_records(&batch.descriptors));
+            if let Some(lacking) = lacking.ok().filter(|lacking| !lacking.is_empty()) {
+                positions.push(position);
+                secrets.push(batch.secrets);
+                records.extend(lacking);
+            }
+        }
+        if positions.len() < 2 {
+            return Ok(());
+        }
+        let call = Vec::from_iter(positions.iter().map(|position| &requests[*position]));
+        let secrets = secrets.into_iter().flatten().collect();
+        self.deal(secrets, records, on_wait.stored(&call)).await.map_err(|error| Undealt { positions, error })
+    }
+
+    async fn import_one(&self, request: &DescriptorRequest, on_wait: OnWait) -> Result<Imports, ImportError> {
         let mut batch = Batch { needs_scan: true, ..Batch::default() };
         self.prepare(request, false, &mut batch)?;
-        self.commit(batch, call).await
+        self.commit(batch, on_wait.stored(&[request])).await
     }
 
     /// Makes another attempt at an import that waits for approval, and scans the chain for it. Returns warnings.
     pub(crate) async fn continue_import(&self, sealed: &[u8]) -> Result<Vec<String>, QuorumError> {
-        let request = sealed::open(&self.quorum.keys().ok_or(QuorumError::Stopped)?, sealed)?;
-        self.import_one(&request, None).await.map_err(|error| match error {
+        let requests = sealed::open(&self.quorum.keys().ok_or(QuorumError::Stopped)?, sealed)?;
+        let imported = async {
+            let _importing = self.importing.lock().await;
+            self.deal_together(&requests, OnWait::Fail).await.map_err(|undealt| undealt.error)?;
+            for request in &requests {
+                self.import_one(request, OnWait::Fail).await?;
+            }
+            Ok(())
+        };
+        imported.await.map_err(|error| match error {
             ImportError::Dealing(error) => error,
             other => QuorumError::InvalidImport(other.to_string()),
         })?;
-        drop(request);
+        drop(requests);
         self.scanner.maintain();
         self.scanner.until_idle().await;
         if self.ledger.is_closed() {
@@ -198,11 +266,10 @@ impl Importer {
         Ok(())
     }
 
-    /// `call` is the request to store if the keys have to wait for approval.
-    async fn commit(&self, batch: Batch, call: Option<&DescriptorRequest>) -> Result<Imports, ImportError> {
-        let Batch { descriptors, secrets, needs_scan } = batch;
+    /// Checks the descriptors, and returns the records of those whose private keys the ledger does not know.
+    fn new_records(&self, descriptors: &[Prepared]) -> Result<Vec<ImportRecord>, ImportError> {
         let mut records = Vec::new();
-        for Prepared { import, keys, dormant } in &descriptors {
+        for Prepared { import, keys, dormant } in descriptors {
             let wallet = self.ledger.lock();
             wallet.check_import(import).map_err(ImportError::Refused)?;
             let is_private = !keys.dealt.is_empty() || keys.hd_keys.iter().any(|key| key.has_private);
@@ -212,6 +279,13 @@ impl Importer {
                     .push(DescriptorRecord::new(import, keys.clone(), *dormant).encode().map_err(DatabaseError::from)?);
             }
         }
+        Ok(records)
+    }
+
+    /// `call` has the requests to store if the keys have to wait for approval.
+    async fn commit(&self, batch: Batch, call: Option<&[&DescriptorRequest]>) -> Result<Imports, ImportError> {
+        let Batch { descriptors, secrets, needs_scan } = batch;
+        let records = self.new_records(&descriptors)?;
         if !records.is_empty() {
             self.deal(secrets, records, call).await?;
         }
@@ -233,7 +307,7 @@ impl Importer {
         &self,
         secrets: Vec<PrivateKeyToDeal>,
         records: Vec<ImportRecord>,
-        call: Option<&DescriptorRequest>,
+        call: Option<&[&DescriptorRequest]>,
     ) -> Result<(), ImportError> {
         let keys = self.quorum.keys().ok_or(ImportError::NoQuorum)?;
         let (cosigner, share_state, started) = (keys.quorum.core(), &keys.share_state, self.chain.now());

@@ -1,4 +1,6 @@
 //! An import that waits for approval, sealed with the same passphrase or key file as this member's share.
+//!
+//! The plaintext is the call's requests, one after the other.
 
 use std::ops::Range;
 
@@ -30,16 +32,25 @@ fn with_context<T>(keys: &Keys, work: impl FnOnce(&SealContext<'_>) -> T) -> T {
     work(&SealContext { wallet: &keys.share_state.wallet(), member: &keys.quorum.core().me(), kind: KIND })
 }
 
-pub(super) fn seal(keys: &Keys, request: &DescriptorRequest) -> Result<Vec<u8>, QuorumError> {
+fn plain(request: &DescriptorRequest) -> Plain<'_> {
     let DescriptorRequest { ref desc, timestamp, active, internal, ref label, ref range, next_index } = *request;
-    let plain = Plain { desc, timestamp, active, internal, label: label.as_deref(), range: range.clone(), next_index };
-    // A buffer that grew would leave copies of the keys in freed memory.
-    let mut buffer = Zeroizing::new(vec![0; desc.len() + plain.label.map_or(0, str::len) + FIXED_BYTES]);
-    let encoded = postcard::to_slice(&plain, &mut buffer).map_err(|error| QuorumError::Internal(error.to_string()))?;
-    with_context(keys, |context| keys.share_state.secret().seal(context, encoded))?.ok_or(QuorumError::Locked)
+    Plain { desc, timestamp, active, internal, label: label.as_deref(), range: range.clone(), next_index }
 }
 
-pub(super) fn open(keys: &Keys, sealed: &[u8]) -> Result<DescriptorRequest, QuorumError> {
+pub(super) fn seal(keys: &Keys, requests: &[&DescriptorRequest]) -> Result<Vec<u8>, QuorumError> {
+    let plains = Vec::from_iter(requests.iter().copied().map(plain));
+    let room = |plain: &Plain<'_>| plain.desc.len() + plain.label.map_or(0, str::len) + FIXED_BYTES;
+    // A buffer that grew would leave copies of the keys in freed memory.
+    let mut buffer = Zeroizing::new(vec![0; plains.iter().map(room).sum()]);
+    let mut length = 0;
+    for plain in &plains {
+        let encoded = postcard::to_slice(plain, &mut buffer[length..]);
+        length += encoded.map_err(|error| QuorumError::Internal(error.to_string()))?.len();
+    }
+    with_context(keys, |context| keys.share_state.secret().seal(context, &buffer[..length]))?.ok_or(QuorumError::Locked)
+}
+
+pub(super) fn open(keys: &Keys, sealed: &[u8]) -> Result<Vec<DescriptorRequest>, QuorumError> {
     let unreadable = |error: &dyn std::fmt::Display| {
         QuorumError::InvalidImport(format!(
             "the waiting keys cannot be unsealed ({error}), as after a change of the passphrase. Run the import again; \
@@ -48,10 +59,17 @@ pub(super) fn open(keys: &Keys, sealed: &[u8]) -> Result<DescriptorRequest, Quor
     };
     let opened = with_context(keys, |context| keys.share_state.secret().unseal(context, sealed));
     let opened = opened.map_err(|error| unreadable(&error))?.ok_or(QuorumError::Locked)?;
-    let Plain { desc, timestamp, active, internal, label, range, next_index } =
-        postcard::from_bytes(&opened).map_err(|error| unreadable(&error))?;
-    let (desc, label) = (Zeroizing::new(desc.to_owned()), label.map(str::to_owned));
-    Ok(DescriptorRequest { desc, timestamp, active, internal, label, range, next_index })
+    let mut requests = Vec::new();
+    let mut rest = opened.as_slice();
+    while !rest.is_empty() {
+        let (plain, tail) = postcard::take_from_bytes(rest).map_err(|error| unreadable(&error))?;
+        let Plain { desc, timestamp, active, internal, label, range, next_index } = plain;
+        let desc = Zeroizing::new(desc.to_owned());
+        let label = label.map(str::to_owned);
+        requests.push(DescriptorRequest { desc, timestamp, active, internal, label, range, next_index });
+        rest = tail;
+    }
+    Ok(requests)
 }
 
 #[cfg(test)]

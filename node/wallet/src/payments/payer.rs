@@ -13,9 +13,10 @@ use std::time::Duration;
 use bitcoin::{Amount, OutPoint, Transaction, TxOut, Txid};
 use keyless_cosigner::env::{Instant, entropy, sleep};
 use keyless_cosigner::protocol::requests::versions::may_pay_twice;
-use keyless_cosigner::protocol::signing::coordinator::{FOR_APPROVAL, Terms};
+use keyless_cosigner::protocol::signing::coordinator::Terms;
 use keyless_cosigner::schema::approval::{OPEN_SECONDS, OPEN_SECONDS_UNATTENDED};
 use keyless_cosigner::session::table::SessionInfo;
+use keyless_cosigner::session::table::SessionStep;
 use keyless_cosigner::wire::CoinChoice;
 use keyless_rpc::wallet::backend::{Funded, SendNote, Sent, SpendRequest};
 use rand::Rng;
@@ -108,7 +109,7 @@ impl Payer {
         let awaits_approval = |session: &SessionInfo| {
             session.wallet == Some(keys.share_state.wallet())
                 && session.coordinator == cosigner.me()
-                && session.state == FOR_APPROVAL
+                && session.state == SessionStep::WaitingForApproval
         };
         cosigner.sessions().iter().filter(|session| awaits_approval(session)).for_each(|session| {
             cosigner.abort_session(&session.id);

@@ -1,5 +1,6 @@
 //! Builds the RPC views of approval requests, waiting changes of shares and other nodes' wallets.
 
+use keyless_api::quorum::SessionState;
 use keyless_cosigner::Cosigner;
 use keyless_cosigner::protocol::reshare::remote;
 use keyless_cosigner::schema::approval::{Approval, KEY_IMPORT_RULE, Membership, Purpose};
@@ -60,18 +61,18 @@ pub(crate) fn share_changes(core: &Cosigner) -> Vec<ShareChange> {
         let (state, warnings) = match change.progress {
             Progress::Waiting(wait) => {
                 session.waiting_for = wait.waiting_for().iter().map(peer_id).collect();
-                ("under way", Vec::new())
+                (SessionState::UnderWay, Vec::new())
             }
             Progress::Done { result, .. } => {
                 session.signers = result.dealers.iter().map(peer_id).collect();
-                ("done", result.warnings)
+                (SessionState::Done, result.warnings)
             }
             Progress::Stopped(ending) => {
                 session.error = Some(explain(&ending));
-                ("failed", Vec::new())
+                (SessionState::Failed, Vec::new())
             }
         };
-        ShareChange { session: SigningSession { state: state.to_owned(), ..session }, wallet: change.name, warnings }
+        ShareChange { session: SigningSession { state: state.into(), ..session }, wallet: change.name, warnings }
     };
     core.changes().list().into_iter().map(view).collect()
 }

@@ -1,4 +1,4 @@
-//! The queries of `keyless-api` that a loaded wallet answers. A new method's work is registered here.
+//! The queries of `keyless-api` that a loaded wallet answers. A new method's work is added here.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use keyless_api::shares::CurrentBackupFile;
 use keyless_cosigner::protocol::requests::{handover, row_notes};
 use keyless_cosigner::wire::course::RowNotes;
 use keyless_rpc::error::{RpcError, explain};
-use keyless_rpc::wallet::backend::Asked;
+use keyless_rpc::wallet::backend::WalletQuery;
 use tss_wallet::wallet::spend::fees::FeeRate;
 
 use crate::database::DatabaseError;
@@ -22,14 +22,13 @@ use crate::open_coins;
 use crate::payments::parse_id;
 use crate::rpc::{blocking, cursor, obstacles, requests};
 
-pub(super) async fn answer(wallet: &LoadedWallet, node: &NodeServices, asked: &mut Asked) {
+pub(super) async fn answer(wallet: &LoadedWallet, node: &NodeServices, query: WalletQuery) {
     let obstacle = async |ObstacleOf(session)| {
         Ok(wallet
             .keys()
             .zip(parse_id(&session))
             .and_then(|(keys, id)| obstacles::of_session(&keys, &wallet.payments, id)))
     };
-    asked.on(obstacle).await;
 
     let note_shown = async |NoteShown(id)| {
         if let Some((keys, request)) = wallet.keys().zip(<[u8; 32]>::from_hex(&id).ok()) {
@@ -37,7 +36,6 @@ pub(super) async fn answer(wallet: &LoadedWallet, node: &NodeServices, asked: &m
         }
         Ok(())
     };
-    asked.on(note_shown).await;
 
     let share_notes = async |ShareNotes { txid, notes }| {
         let Some(keys) = wallet.keys() else { return Ok(()) };
@@ -48,35 +46,25 @@ pub(super) async fn answer(wallet: &LoadedWallet, node: &NodeServices, asked: &m
         });
         Ok(published.await?)
     };
-    asked.on(share_notes).await;
 
     let backup_file = || wallet.automatic_backup.current_file().map(|file| file.display().to_string());
-    asked.on(async |CurrentBackupFile| Ok(backup_file())).await;
 
     let fixed_rate = wallet.payments.fixed_rate();
-    asked.on(async |FixedFeeRate| Ok(Amount::from_sat(fixed_rate.get().unwrap_or_default().0))).await;
     let set_fixed_rate = async |SetFixedFeeRate { per_kvb }| {
         let set = fixed_rate.set(&node.options, node.chain.as_ref(), FeeRate(per_kvb.to_sat()));
         set.map_err(|error| RpcError::invalid_parameter(error.to_string()).into())
     };
-    asked.on(set_fixed_rate).await;
 
-    asked.on(async |CursorLimit(height)| Ok(cursor::limit(wallet, node, height).await)).await;
-    asked.on(async |AcceptGap| cursor::accept_gap(wallet, node).await).await;
     let await_coins = async |AwaitCoins| {
         let payments = Arc::clone(&wallet.payments);
         explain(blocking(&node.env, async move || Ok(payments.await_all_coins().await?))).await
     };
-    asked.on(await_coins).await;
-    asked.on(async |LockTimeHeight(tip)| Ok(wallet.catch_up.lock_time_height(tip))).await;
     let relatives = async |Relatives| {
         let found = wallet.keys().map(|keys| node.lineage.relatives(&keys)).unwrap_or_default().into_iter();
         Ok(found.map(|other| Relative { name: other.name, is_predecessor: other.is_predecessor }).collect())
     };
-    asked.on(relatives).await;
     let superseded_by =
         async |SupersededBy| Ok(wallet.keys().and_then(|keys| node.lineage.superseded_by(&keys)).map(|last| last.name));
-    asked.on(superseded_by).await;
     let lacks_predecessor = async |LacksPredecessor| {
         let lacks = wallet.keys().map(|keys| {
             let held = Vec::from_iter(node.lineage.relatives(&keys).iter().map(|other| other.share_state.wallet()));
@@ -84,14 +72,41 @@ pub(super) async fn answer(wallet: &LoadedWallet, node: &NodeServices, asked: &m
         });
         Ok(lacks.unwrap_or_default())
     };
-    asked.on(lacks_predecessor).await;
     let unconfirmed_spends = async |UnconfirmedSpends { min_conf }| {
         let ledger = wallet.wallet();
         let due = open_coins::of(&ledger).filter(|coin| i64::from(coin.confirmations) >= min_conf);
         Ok(due.filter_map(|coin| coin.spender).collect())
     };
-    asked.on(unconfirmed_spends).await;
-    asked
-        .on(async |FallbackSpends| Ok(wallet.wallet().fallback_spends().iter().map(|spend| spend.txid).collect()))
-        .await;
+
+    match query {
+        WalletQuery::AcceptGap(pending) => {
+            pending.answer(async |AcceptGap| cursor::accept_gap(wallet, node).await).await
+        }
+        WalletQuery::AwaitCoins(pending) => pending.answer(await_coins).await,
+        WalletQuery::CurrentBackupFile(pending) => pending.answer(async |CurrentBackupFile| Ok(backup_file())).await,
+        WalletQuery::CursorLimit(pending) => {
+            pending.answer(async |CursorLimit(height)| Ok(cursor::limit(wallet, node, height).await)).await
+        }
+        WalletQuery::FallbackSpends(pending) => {
+            pending
+                .answer(async |FallbackSpends| {
+                    Ok(wallet.wallet().fallback_spends().iter().map(|spend| spend.txid).collect())
+                })
+                .await
+        }
+        WalletQuery::FixedFeeRate(pending) => {
+            pending.answer(async |FixedFeeRate| Ok(Amount::from_sat(fixed_rate.get().unwrap_or_default().0))).await
+        }
+        WalletQuery::LacksPredecessor(pending) => pending.answer(lacks_predecessor).await,
+        WalletQuery::LockTimeHeight(pending) => {
+            pending.answer(async |LockTimeHeight(tip)| Ok(wallet.catch_up.lock_time_height(tip))).await
+        }
+        WalletQuery::NoteShown(pending) => pending.answer(note_shown).await,
+        WalletQuery::ObstacleOf(pending) => pending.answer(obstacle).await,
+        WalletQuery::Relatives(pending) => pending.answer(relatives).await,
+        WalletQuery::SetFixedFeeRate(pending) => pending.answer(set_fixed_rate).await,
+        WalletQuery::ShareNotes(pending) => pending.answer(share_notes).await,
+        WalletQuery::SupersededBy(pending) => pending.answer(superseded_by).await,
+        WalletQuery::UnconfirmedSpends(pending) => pending.answer(unconfirmed_spends).await,
+    }
 }

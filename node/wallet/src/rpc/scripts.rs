@@ -34,6 +34,18 @@ impl ScriptWallet for Handle {
         .await
     }
 
+    async fn import_descriptors(&self, requests: Vec<DescriptorRequest>) -> Vec<Result<Imports>> {
+        let count = requests.len();
+        let imported = self.query(async move |loaded| {
+            let outcomes: Vec<Result<Imports>> = loaded.importer.import_each(&requests).await;
+            if outcomes.iter().any(Result::is_ok) {
+                loaded.checkpoint.update_if_small();
+            }
+            outcomes
+        });
+        imported.await.unwrap_or_else(|error| vec![Err(error); count])
+    }
+
     async fn add_hd_key(&self, xprv: Option<Zeroizing<String>>) -> Result<String> {
         self.run(async move |loaded| loaded.importer.add_hd_key(xprv).await).await
     }

@@ -10,7 +10,7 @@ use keyless_cosigner::peer_name;
 use keyless_cosigner::schema::approval::Answer;
 use keyless_cosigner::share::changes::Goal;
 use keyless_rpc::error::{Reason, RpcError};
-use keyless_rpc::wallet::backend::{Asked, ReplacementRequest, RestoreWallet, Wallets as _};
+use keyless_rpc::wallet::backend::{NodeQuery, ReplacementRequest, RestoreWallet, Wallets as _};
 use tss_wallet::MemberId;
 
 use crate::health::members::Members;
@@ -21,13 +21,12 @@ use crate::rpc::blocking;
 use crate::rpc::manager_calls::{run, share_of};
 use crate::{approvals, freeze, membership};
 
-pub(super) async fn answer(manager: &WalletManager, asked: &mut Asked) {
+pub(super) async fn answer(manager: &WalletManager, query: NodeQuery) {
     let env = &manager.node.env;
 
     let list = async |HeldShares { former }| {
         Ok(run(manager, async move |this| Ok::<_, RpcError>(held_shares(this, former.as_deref()))).await?)
     };
-    asked.on(list).await;
 
     let stop = async |Freeze { wallet, reason }| {
         let keys = share_of(manager, &wallet)?;
@@ -37,13 +36,11 @@ pub(super) async fn answer(manager: &WalletManager, asked: &mut Asked) {
         });
         Ok(frozen.await?)
     };
-    asked.on(stop).await;
 
     let suspend = async |Suspend { wallet, member, reason }| {
         let keys = share_of(manager, &wallet)?;
         Ok(blocking(env, async move || Ok(membership::suspend(&keys, &wallet, &member, reason.as_deref())?)).await?)
     };
-    asked.on(suspend).await;
 
     let open_replacement = async |OpenReplacement { wallet, lost, by }| {
         let keys = share_of(manager, &wallet)?;
@@ -51,19 +48,16 @@ pub(super) async fn answer(manager: &WalletManager, asked: &mut Asked) {
         let ReplacementRequest { id, is_approved, warning } = opened.await?;
         Ok(OpenedReplacement { id, is_approved, warning })
     };
-    asked.on(open_replacement).await;
 
     let approve = async |Approve { wallet, id }| {
         let keys = share_of(manager, &wallet)?;
         Ok(blocking(env, async move || Ok(approvals::answer_for_share(None, &keys, &id, &Answer::Approved)?)).await?)
     };
-    asked.on(approve).await;
 
     let restore = async |RestoreShare { wallet, file, force, passphrase }| {
         let request = RestoreWallet { name: wallet, file, load_on_startup: Some(true), force, passphrase };
         Ok(run(manager, async move |this| this.restorer(Outdated::Keep).restore(&request).await).await?.warnings)
     };
-    asked.on(restore).await;
 
     let refresh = async |Refresh { wallet }| {
         if let Some(loaded) = manager.get(&wallet) {
@@ -72,12 +66,10 @@ pub(super) async fn answer(manager: &WalletManager, asked: &mut Asked) {
         let keys = share_of(manager, &wallet)?;
         Ok(blocking(env, async move || Ok(membership::change(&keys, &wallet, Goal::Refresh).await?.warnings)).await?)
     };
-    asked.on(refresh).await;
 
     let read_plans = async |ReadPlans| {
         Ok(run(manager, async |this| Ok::<_, RpcError>(plans::read(&this.node.options.files))).await?)
     };
-    asked.on(read_plans).await;
 
     let store_plan = async |plan: StorePlan| {
         let stored = run(manager, async move |this| {
@@ -91,7 +83,18 @@ pub(super) async fn answer(manager: &WalletManager, asked: &mut Asked) {
         });
         Ok(stored.await?)
     };
-    asked.on(store_plan).await;
+
+    match query {
+        NodeQuery::Approve(pending) => pending.answer(approve).await,
+        NodeQuery::Freeze(pending) => pending.answer(stop).await,
+        NodeQuery::HeldShares(pending) => pending.answer(list).await,
+        NodeQuery::OpenReplacement(pending) => pending.answer(open_replacement).await,
+        NodeQuery::ReadPlans(pending) => pending.answer(read_plans).await,
+        NodeQuery::Refresh(pending) => pending.answer(refresh).await,
+        NodeQuery::RestoreShare(pending) => pending.answer(restore).await,
+        NodeQuery::StorePlan(pending) => pending.answer(store_plan).await,
+        NodeQuery::Suspend(pending) => pending.answer(suspend).await,
+    }
 }
 
 fn held_shares(manager: &WalletManager, former: Option<&str>) -> Vec<HeldShare> {

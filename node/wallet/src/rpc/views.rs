@@ -5,9 +5,11 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use bitcoin::hex::DisplayHex;
 use bitcoin::{Amount, ScriptBuf};
+use keyless_api::quorum::SessionState;
 use keyless_cosigner::lifecycle::State;
 use keyless_cosigner::schema::approval::{self, Approval, OPEN_SECONDS_UNATTENDED};
 use keyless_cosigner::session::table::SessionInfo;
+use keyless_cosigner::session::table::SessionStep;
 use keyless_cosigner::wire::refusal::peer_name;
 use keyless_cosigner::{Cosigner, wire};
 use keyless_p2p::cosigners::{PeerId, PeerStatus, RemoteLink, Route, peer_id_of};
@@ -89,7 +91,7 @@ fn session_view(row: SessionInfo) -> SigningSession {
     SigningSession {
         id: row.id.to_string(),
         kind: row.kind.as_str().to_owned(),
-        state: row.state.to_owned(),
+        state: session_state(row.state).into(),
         coordinator: peer_name(&row.coordinator),
         signers: names(&row.signers),
         txid: row.txid,
@@ -162,6 +164,14 @@ pub(crate) fn cosigner_links(core: &Cosigner) -> BTreeMap<String, CosignerLink> 
     core.carrier().peers().into_iter().filter_map(view).collect()
 }
 
+fn session_state(step: SessionStep) -> SessionState {
+    match step {
+        SessionStep::WaitingForApproval => SessionState::WaitingForApproval,
+        SessionStep::Signing => SessionState::Signing,
+        SessionStep::Other(text) => SessionState::Step(text.to_owned()),
+    }
+}
+
 fn microseconds(duration: Duration) -> u64 {
     u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }
@@ -187,11 +197,11 @@ fn payment_view(row: &Entry, coordinator: &str) -> SigningSession {
         id: row.id.to_string(),
         kind: "payment".to_owned(),
         state: match &result {
-            None => "under way",
-            Some(Ok(_)) => "done",
-            Some(Err(_)) => "failed",
+            None => SessionState::UnderWay,
+            Some(Ok(_)) => SessionState::Done,
+            Some(Err(_)) => SessionState::Failed,
         }
-        .to_owned(),
+        .into(),
         coordinator: coordinator.to_owned(),
         signers: Vec::new(),
         txid: result.as_ref().and_then(|end| end.as_ref().ok()).copied(),

@@ -17,7 +17,7 @@ use keyless_cosigner::wire::PROTOCOL_VERSION;
 use keyless_cosigner::wire::course::Ending;
 use keyless_p2p::cosigners::{Carrier, SetupCode, fingerprint, public_key_of};
 use keyless_rpc::error::{Reason, RpcError};
-use keyless_rpc::wallet::backend::{ApprovalRequest, Asked, RemoteWallet, Retired, ShareChange, Warning};
+use keyless_rpc::wallet::backend::{ApprovalRequest, NodeQuery, RemoteWallet, Retired, ShareChange, Warning};
 use keyless_rpc::wallet::backend::{
     BackupCheck, Cosigner, CosignerInfo, CosignerLink, CreateWallet, DecodedSetupCode, Loaded as LoadOutcome,
     MemberLabel, Migrated, PendingApproval, Redealt, RestoreWallet, Result, SetupRequest, SetupState, SigningSession,
@@ -306,8 +306,8 @@ impl Wallets for WalletManager {
         self.node.options.setup.names.describe(text)
     }
 
-    async fn answer(&self, asked: &mut Asked) {
-        share_queries::answer(self, asked).await;
+    async fn answer(&self, query: NodeQuery) {
+        share_queries::answer(self, query).await;
     }
 
     async fn remove_cosigner(&self, peerid: &str) -> Result<(String, Vec<String>)> {

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use keyless_api::all_wallets::{Progress, State, the_wallets};
-use keyless_api::quorum::Session;
+use keyless_api::quorum::{Session, SessionState};
 use keyless_api::shares::{RemoteWallet, Repaired};
 
 use super::{codes, member_wallets};
@@ -133,7 +133,7 @@ pub fn catch_up(wallet: &Node<'_>) -> Result<(), CliError> {
 }
 
 fn is_waiting_change(session: &Session) -> bool {
-    session.kind == "change" && session.state == "under way"
+    session.kind == "change" && session.state == SessionState::UnderWay
 }
 
 /// The wallets of which this node is still a member, as the others report them.

@@ -1,55 +1,102 @@
 //! The way to new work of a wallet, since the backend traits are released and do not grow.
 //!
-//! A handler asks with a [`Query`] of `keyless-api`. The node's wallet registers a function for each, whose error contains
-//! its reason.
+//! A handler asks with a [`Query`] of `keyless-api`. The node matches on the enums here, so a query that it does not answer does
+//! not compile. They are no interface for other programs.
 
-use std::any::Any;
-
-use keyless_api::Query;
+use keyless_api::{Query, all_wallets, approvals, books, payments, quorum, scans, shares};
+use tokio::sync::oneshot;
 
 use super::{WalletHandle, Wallets};
 use crate::error::{Explained, Reason, RpcError};
 
-/// One query on its way to a wallet. It is no interface for other programs.
+/// One query on its way to a wallet.
 #[doc(hidden)]
-pub struct Asked {
-    query: Option<Box<dyn Any + Send>>,
-    reply: Option<Result<Box<dyn Any + Send>, Explained>>,
+pub struct Pending<Q: Query> {
+    query: Q,
+    reply: oneshot::Sender<Result<Q::Reply, Explained>>,
 }
 
-impl Asked {
-    fn new(query: impl Query) -> Self {
-        Self { query: Some(Box::new(query)), reply: None }
-    }
-
-    fn into_reply<Q: Query>(self) -> Result<Q::Reply, Explained> {
-        let reply = self.reply.transpose()?.and_then(|reply| reply.downcast().ok()).map(|reply| *reply);
-        reply.ok_or_else(|| {
-            Explained::new(RpcError::wallet("Error: this wallet does not support that"), Reason::Unsupported)
-        })
-    }
-
-    /// Answers the query, if it is of this type.
-    pub async fn on<Q: Query, F>(&mut self, answer: impl FnOnce(Q) -> F)
+impl<Q: Query> Pending<Q> {
+    pub async fn answer<F>(self, answer: impl FnOnce(Q) -> F)
     where
         F: Future<Output = Result<Q::Reply, Explained>>,
     {
-        let Some(query) = self.query.take_if(|query| query.is::<Q>()).and_then(|query| query.downcast().ok()) else {
-            return;
-        };
-        self.reply = Some(answer(*query).await.map(|reply| Box::new(reply) as _));
+        // The handler reads the reply only after this has returned, so it is still there.
+        let _ = self.reply.send(answer(self.query).await);
     }
 }
 
-pub(crate) async fn ask<Q: Query>(wallet: &dyn WalletHandle, query: Q) -> Result<Q::Reply, Explained> {
-    let mut asked = Asked::new(query);
-    wallet.answer(&mut asked).await;
-    asked.into_reply::<Q>()
+macro_rules! queries {
+    ($(#[$doc:meta])* $name:ident { $($module:ident::$query:ident,)* }) => {
+        $(#[$doc])*
+        #[doc(hidden)]
+        pub enum $name {
+            $($query(Pending<$module::$query>),)*
+        }
+
+        $(impl From<Pending<$module::$query>> for $name {
+            fn from(pending: Pending<$module::$query>) -> Self {
+                Self::$query(pending)
+            }
+        })*
+    };
 }
 
-/// The same for a query that needs no loaded wallet.
-pub(crate) async fn ask_node<Q: Query>(node: &dyn Wallets, query: Q) -> Result<Q::Reply, Explained> {
-    let mut asked = Asked::new(query);
-    node.answer(&mut asked).await;
-    asked.into_reply::<Q>()
+queries! {
+    /// The queries that need a loaded wallet.
+    WalletQuery {
+        approvals::NoteShown,
+        approvals::ObstacleOf,
+        books::FallbackSpends,
+        payments::FixedFeeRate,
+        payments::SetFixedFeeRate,
+        payments::ShareNotes,
+        payments::UnconfirmedSpends,
+        quorum::LacksPredecessor,
+        quorum::Relatives,
+        quorum::SupersededBy,
+        scans::AcceptGap,
+        scans::AwaitCoins,
+        scans::CursorLimit,
+        scans::LockTimeHeight,
+        shares::CurrentBackupFile,
+    }
+}
+
+queries! {
+    /// The queries that work on shares, whether or not their wallets are loaded.
+    NodeQuery {
+        all_wallets::Approve,
+        all_wallets::Freeze,
+        all_wallets::HeldShares,
+        all_wallets::OpenReplacement,
+        all_wallets::ReadPlans,
+        all_wallets::Refresh,
+        all_wallets::RestoreShare,
+        all_wallets::StorePlan,
+        all_wallets::Suspend,
+    }
+}
+
+/// Another program's backend drops the query.
+fn unsupported<T>() -> Result<T, Explained> {
+    Err(Explained::new(RpcError::wallet("Error: this wallet does not support that"), Reason::Unsupported))
+}
+
+pub(crate) async fn ask<Q: Query>(wallet: &dyn WalletHandle, query: Q) -> Result<Q::Reply, Explained>
+where
+    WalletQuery: From<Pending<Q>>,
+{
+    let (reply, mut replied) = oneshot::channel();
+    wallet.answer(Pending { query, reply }.into()).await;
+    replied.try_recv().unwrap_or_else(|_| unsupported())
+}
+
+pub(crate) async fn ask_node<Q: Query>(node: &dyn Wallets, query: Q) -> Result<Q::Reply, Explained>
+where
+    NodeQuery: From<Pending<Q>>,
+{
+    let (reply, mut replied) = oneshot::channel();
+    node.answer(Pending { query, reply }.into()).await;
+    replied.try_recv().unwrap_or_else(|_| unsupported())
 }

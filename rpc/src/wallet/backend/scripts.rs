@@ -55,6 +55,15 @@ pub trait ScriptWallet: Send + Sync {
     /// Deals the descriptor's private keys to the quorum, and watches it. The rescan is a separate call.
     async fn import_descriptor(&self, request: DescriptorRequest) -> Result<Imports>;
 
+    /// [`Self::import_descriptor`] for each, in order. A quorum deals all their private keys in one ceremony.
+    async fn import_descriptors(&self, requests: Vec<DescriptorRequest>) -> Vec<Result<Imports>> {
+        let mut outcomes = Vec::new();
+        for request in requests {
+            outcomes.push(self.import_descriptor(request).await);
+        }
+        outcomes
+    }
+
     /// `addhdkey`. Returns the xpub.
     async fn add_hd_key(&self, xprv: Option<Zeroizing<String>>) -> Result<String>;
 

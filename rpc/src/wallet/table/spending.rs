@@ -66,6 +66,7 @@ const UNSIGNED_FALLBACK: &str =
 
 pub(super) const METHODS: &[Declaration] = &[
     core("sendtoaddress", Payer, WaitsAndBroadcasts, answer!(spending::sendtoaddress))
+        .joining_repeats()
         .about(&["Pays one address. The quorum signs the transaction and this node broadcasts it.", QUORUM_SIGNS])
         .params(params![
             req("address", Kind::Str, "The recipient.").text(),
@@ -99,6 +100,7 @@ pub(super) const METHODS: &[Declaration] = &[
             r#"{"address":"<address>","amount":0.25,"fee_rate":5,"idempotency_key":"invoice-1042","wait":false}"#,
         ]),
     core("sendmany", Payer, WaitsAndBroadcasts, answer!(spending::sendmany))
+        .joining_repeats()
         .about(&[
             "Pays several addresses in one transaction. The quorum signs it and this node broadcasts it.",
             QUORUM_SIGNS,
@@ -162,6 +164,7 @@ pub(super) const METHODS: &[Declaration] = &[
         .returns(&[record(&[hex("hex", "The funded transaction."), inline(FUNDED)])])
         .examples(&[r#"["<hex>"]"#, r#"["<hex>",{"fee_rate":5,"lockUnspents":true}]"#]),
     core("send", Payer, WaitsAndBroadcasts, answer!(spending::send))
+        .joining_repeats()
         .about(&[
             "Builds a transaction, has the quorum sign it, and broadcasts or returns it.",
             UNSIGNED_FALLBACK,

@@ -27,9 +27,9 @@ use serde::{Deserialize, Serialize};
 use super::outline::Outline;
 use super::overlay::{Overlay, TABLE};
 use crate::wallet::record::{Funding, TxRecord};
-use crate::wallet::storage::{KeyOrder, Reader, Row, StorageError, Table, Write, prefix_range};
+use crate::wallet::storage::{ARCHIVE_COUNT_KEY, KeyOrder, Reader, Row, StorageError, Table, Write, prefix_range};
 
-const COUNT: &[u8] = b"n";
+const COUNT: &[u8] = ARCHIVE_COUNT_KEY;
 const RECORD: &[u8] = b"t";
 const OUTLINE: &[u8] = b"r";
 const HEIGHT: &[u8] = b"h";
@@ -40,11 +40,6 @@ const TOTAL: &[u8] = b"p";
 const PREFIXES: [&[u8]; 8] = [COUNT, RECORD, OUTLINE, HEIGHT, SPEND, COIN, RECEIPT, TOTAL];
 
 const CORRUPT: StorageError = StorageError::Corrupt { what: "archived transaction" };
-
-/// Whether a write is part of a batch that leaves transactions in the archive.
-pub(crate) fn adds_transactions(write: &Write) -> bool {
-    write.table == TABLE && write.key == COUNT && write.value.is_some()
-}
 
 /// The rows of [`Table::Tx`] that the transactions would have outside the archive. `rows` are all of the archive's table.
 pub(crate) fn record_rows(rows: &[Row]) -> Result<Vec<Write>, StorageError> {

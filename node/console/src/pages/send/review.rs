@@ -9,7 +9,7 @@ use axum::response::Response;
 use base64::Engine as _;
 use keyless_api::approvals::view::View;
 use keyless_api::payments::{Recipient, Review, Started};
-use keyless_api::quorum::{QuorumInfo, Session};
+use keyless_api::quorum::{QuorumInfo, Session, SessionState};
 use maud::{Markup, html};
 use serde_json::json;
 
@@ -199,7 +199,7 @@ async fn send(page: &Page, kept: &Reviewed, typed: &Form) -> CallResult<Started>
     let sessions: Vec<Session> = page.rpc.get("listsigningsessions").await?;
     let is_this_payment = |session: &Session| {
         let is_same = session.txid.as_ref() == Some(&review.txid) || last.as_ref() == Some(&session.id);
-        session.kind == "payment" && session.state != "failed" && is_same
+        session.kind == "payment" && session.state != SessionState::Failed && is_same
     };
     if let Some(session) = sessions.into_iter().find(is_this_payment) {
         return Ok(Started { session: Some(session.id), ..Started::default() });

@@ -73,7 +73,7 @@ async fn would_take_part(
         &channel,
         &Message::Reshare(Box::new(proposal.clone())),
         "asking who is left out",
-        channel.deadline(ABSENTEE_PROPOSAL_REPLY),
+        channel.deadline(ABSENTEE_PROPOSAL_REPLY.within(cx.settings.signing_timeout)),
     )
     .await;
     let replies = replies.map_err(|_| Refusal::Busy)?.refusals;

@@ -339,7 +339,7 @@ pub async fn result_after_leaving(cx: Tracking<'_>, name: Option<&str>, goal: &G
         return None;
     }
     // The wallet is unloaded just before the attempt ends.
-    let _alone = lock(cx.locks, cx.shutdown, change.id).await;
+    let _alone = lock(cx.locks, cx.shutdown, LockKey::Change(change.id)).await;
     take_result(cx, &change.id)
 }
 

@@ -24,7 +24,7 @@ use crate::session::early_messages::EarlyMessages;
 use crate::session::gather::{Answers, ask_all};
 use crate::session::table::SessionKind;
 use crate::share::epoch::EpochState;
-use crate::timeouts::PROPOSAL_REPLY;
+use crate::timeouts::{PROPOSAL_REPLY, Timeout};
 use crate::wire::contributions::{self, Contributions};
 use crate::wire::refusal::Refusal;
 use crate::wire::{Message, Proposal, ReshareKind};
@@ -240,7 +240,8 @@ async fn attempt(
     let extra_time = imports::reply_time(&proposal, &imports);
     let dealers = proposal.dealers.clone();
     let result: Result<_, Failure> = async {
-        let parts = invite(cx.me(), &channel, &proposal, &request.roster, extra_time, tries).await?;
+        let timeout = PROPOSAL_REPLY.within(cx.settings.signing_timeout).plus(extra_time);
+        let parts = invite(cx.me(), &channel, &proposal, &request.roster, timeout, tries).await?;
         params.context = contributions::bind(params.context, &parts);
         let secrets = import.map_or(&[][..], |import| &import.secrets);
         let ceremony = Ceremony {
@@ -295,14 +296,12 @@ async fn invite(
     channel: &Session<'_>,
     proposal: &Proposal,
     next: &Roster,
-    extra_time: Duration,
+    timeout: Timeout,
     tries: &mut Tries<'_>,
 ) -> Result<Contributions, Failure> {
     let proposed = Message::Reshare(Box::new(proposal.clone()));
     channel.allow_for_links_to(&proposal.absent);
-    let answers = ask_all(channel, &proposed, "proposing", channel.deadline(PROPOSAL_REPLY.plus(extra_time)))
-        .await
-        .map_err(Failure::Over)?;
+    let answers = ask_all(channel, &proposed, "proposing", channel.deadline(timeout)).await.map_err(Failure::Over)?;
     if !answers.missing.is_empty() {
         let hopeful = tries.learn(&answers, next);
         let waits = tries.import.is_some() && answers.refusals.values().any(|why| *why == Refusal::NeedsApproval);

@@ -79,7 +79,7 @@ pub async fn on_proposal(cx: ShareChanges<'_>, from: MemberId, header: SessionHe
     imports::allow_transfer(&channel, &params, &imports);
     channel.send(from, 0, &Message::Join(part));
     let result = async {
-        let timeout = RESHARE_BEGIN.plus(imports::reply_time(proposal, &imports));
+        let timeout = RESHARE_BEGIN.within(cx.settings.signing_timeout).plus(imports::reply_time(proposal, &imports));
         let (parts, early) = channel.await_begin(from, timeout, |member| *member == from, failed).await?;
         if !contributions::are_complete(&parts, &participants, &cx.me(), &part) {
             return Err(failed(CeremonyFailure::ContributionDropped("the ceremony's ID")));

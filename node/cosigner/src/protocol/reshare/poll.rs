@@ -80,7 +80,7 @@ async fn ask(cx: Polling<'_>, change: &Change) -> BTreeMap<MemberId, Consent> {
         return replies;
     };
     let channel = Session::new(cx.peers, header, inbox, members);
-    let deadline = channel.deadline(SURVEY_REPLY);
+    let deadline = channel.deadline(SURVEY_REPLY.within(cx.settings.signing_timeout));
     let mut gather = Gather::send(&channel, &Message::AskConsent { name, lost });
     while let Ok(Some(reply)) = gather.next(deadline, |message| matches!(message, Message::Consent(_))).await {
         if let Reply::Answer(from, message) = reply

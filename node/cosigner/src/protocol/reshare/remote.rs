@@ -104,8 +104,11 @@ async fn holders(
             cx.sessions.open(cx.session_info(&header, SessionKind::Probe, cx.me())).map_err(|_| QuorumError::Busy)?;
         let channel = Session::new(cx.peers, header, inbox, [member]);
         let mut gather = Gather::send(&channel, &Message::AskRepair { name: name.to_owned(), lost: Some(member) });
-        let reply =
-            gather.next(channel.deadline(SURVEY_REPLY), |message| matches!(message, Message::Refuse(_))).await?;
+        let reply = gather
+            .next(channel.deadline(SURVEY_REPLY.within(cx.settings.signing_timeout)), |message| {
+                matches!(message, Message::Refuse(_))
+            })
+            .await?;
         if matches!(reply, Some(Reply::Answer(_, message)) if matches!(*message, Message::Refuse(Refusal::NoMember(_))))
         {
             holders.insert(member);

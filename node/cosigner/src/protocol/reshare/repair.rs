@@ -238,7 +238,7 @@ async fn ask_one(
     // The ceremony's data travels in another session, over the same link.
     channel.allow_transfer(slowest_transfer(CEREMONY_BYTES_PER_MEMBER * MAX_MEMBERS as u64));
     let asked = channel.now();
-    let mut deadline = channel.deadline(REPAIR_ACKNOWLEDGEMENT);
+    let mut deadline = channel.deadline(REPAIR_ACKNOWLEDGEMENT.within(cx.settings.signing_timeout));
     let mut ask_again = Instant::now() + REPAIR_RETRANSMIT;
     let before = own.map(EpochState::epoch);
     let come = || {

@@ -63,9 +63,6 @@ use crate::wire::{CoinChoice, SessionHeader, SignRequest, Subject, protocol13};
 
 pub use self::delegation::Delegation;
 
-/// The state shown for a session that is waiting for operator approval.
-pub const FOR_APPROVAL: &str = "waiting for approval";
-
 /// The client that waits for a request's signatures. A request that waits for an operator ends once its client has gone.
 pub trait Caller: std::fmt::Debug {
     fn has_hung_up(&self) -> bool;

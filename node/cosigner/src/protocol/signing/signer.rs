@@ -26,7 +26,7 @@ use crate::session::admission::rate::{CountedBytes, SPARE_BYTES};
 use crate::session::channel::{Received, Session};
 use crate::session::clock::Deadline;
 use crate::session::messenger::Messenger;
-use crate::session::table::OpenError;
+use crate::session::table::{OpenError, SessionStep};
 use crate::share::epoch::EpochState;
 use crate::timeouts::{
     MAX_SIGNING_SESSION, MAX_SIGNING_TIMEOUT, PER_ACTIVE_SESSION, SIGNER_STUCK, SIGNER_STUCK_PER_ITEM, SMALL_TRANSFER,
@@ -226,7 +226,7 @@ async fn run(part: Part<'_>, params: &AnyKeyParams, mode: EcdsaMode, deadline: D
             break signatures;
         }
         let waiting: Vec<MemberId> = members_of(share_state, &session.waiting_for());
-        channel.set_state("signing", waiting.iter().copied());
+        channel.set_state(SessionStep::Signing, waiting.iter().copied());
         let received = channel.next(next_deadline).await;
         // Another session may have banned one of the pairs meanwhile.
         pairs.check().map_err(|error| failed(cx.chain, cx.env, cx.peers, share_state, channel, &error))?;

@@ -14,7 +14,7 @@ fn info(id: u16, coordinator: u8) -> SessionInfo {
         id: session(id),
         wallet: None,
         kind: SessionKind::Transaction,
-        state: "open",
+        state: "open".into(),
         coordinator: MemberId([coordinator; 32]),
         signers: Vec::new(),
         txid: None,

@@ -180,3 +180,48 @@ async fn imports_wait_sealed_beside_each_other_and_outlast_a_crash() {
     assert_eq!(epochs(&cluster).await, [1, 1, 1]);
     cluster.shutdown().await;
 }
+
+#[keyless_sim::test]
+async fn the_private_descriptors_of_one_call_take_one_approval_and_one_ceremony() {
+    let chain = FakeChain::on(Network::Signet);
+    let mut cluster = Cluster::with_wallet_over(chain, 3, |options| options.allow_key_import = true).await;
+    let keys = Vec::from_iter(
+        (1..=8).map(|byte| PrivateKey::new(SecretKey::from_slice(&[byte; 32]).unwrap(), Network::Signet)),
+    );
+    for key in &keys {
+        let public = CompressedPublicKey::from_private_key(SECP256K1, key).unwrap();
+        cluster.chain.mine(&ScriptBuf::new_p2wpkh(&public.wpubkey_hash()));
+    }
+    let call = || {
+        let texts = keys.iter().map(|key| format!("wpkh({key})")).chain(["wpkh(nonsense)".to_owned()]);
+        texts.map(|text| DescriptorRequest::inactive(with_checksum(text).into(), 1)).collect()
+    };
+    let wallet = cluster.nodes[0].wallet("w");
+    wallet.synced().await.unwrap();
+    let mut errors = wallet.scripts().unwrap().import_descriptors(call()).await.into_iter().map(Result::unwrap_err);
+    for error in errors.by_ref().take(keys.len()) {
+        assert_cause!(error, QuorumError::Continues { .. });
+    }
+    assert!(errors.next().unwrap().message.contains("nonsense"));
+    let change = latest(&cluster.nodes[0]).session.id;
+    drop(wallet);
+    crash_and_start(&mut cluster, 0).await;
+
+    for node in &cluster.nodes[1..] {
+        let [request] = <[_; 1]>::try_from(requests(node)).unwrap();
+        node.wallet("w").answer_approval(&request.approval.id, None).await.unwrap();
+    }
+    listed(&cluster.nodes[1], &change, RequestState::Done).await;
+    for node in &cluster.nodes {
+        wait_for("it has found all coins", async || {
+            let mut found = Amount::ZERO;
+            node.wallet("w").read(&mut |ledger| found = ledger.balances(0, false, true).immature);
+            found == Amount::from_int_btc(8 * 50)
+        })
+        .await;
+    }
+    let repeated = cluster.nodes[0].wallet("w").scripts().unwrap().import_descriptors(call()).await;
+    assert_eq!(repeated.iter().take_while(|outcome| outcome.is_ok()).count(), keys.len());
+    assert_eq!(epochs(&cluster).await, [1, 1, 1]);
+    cluster.shutdown().await;
+}

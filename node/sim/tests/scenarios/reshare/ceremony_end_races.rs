@@ -7,6 +7,7 @@ use std::time::Duration;
 use bitcoin::Amount;
 use keyless_cosigner::MembershipConfig;
 use keyless_cosigner::session::table::SessionInfo;
+use keyless_cosigner::session::table::SessionStep;
 use keyless_cosigner::wire::refusal::{Refusal, peer_name};
 use keyless_cosigner::wire::{Message, Proposal};
 use keyless_p2p::cosigners::memory::Fate;
@@ -92,7 +93,7 @@ async fn locking_during_a_refresh_does_not_abort_it() {
     sealed.unlock("words", 600).await.unwrap();
     let refresh = tokio::spawn(async move { wallet.refresh_shares().await });
     let core = cluster.nodes[1].manager.core().unwrap();
-    let deals = |row: &SessionInfo| row.state.starts_with("dealing");
+    let deals = |row: &SessionInfo| matches!(row.state, SessionStep::Other(step) if step.starts_with("dealing"));
     wait_for("it deals", async || core.sessions().iter().any(deals)).await;
     sealed.lock().await.unwrap();
     assert_eq!(core.state_by_name("w").unwrap().epoch(), Epoch(0));

@@ -8,11 +8,12 @@ use tss_wallet::MemberId;
 
 use crate::env::Instant;
 use crate::error::{Absence, Missing, QuorumError};
-use crate::protocol::signing::coordinator::{FOR_APPROVAL, Request};
+use crate::protocol::signing::coordinator::Request;
 use crate::protocol::signing::endings::is_out;
 use crate::protocol::signing::{approver, gate};
 use crate::session::channel::Session;
 use crate::session::gather::{Gather, Reply};
+use crate::session::table::SessionStep;
 use crate::timeouts::SIGNING_SILENCE;
 use crate::wire::Message;
 use crate::wire::approval::{Referral, SignedApproval};
@@ -105,7 +106,8 @@ impl Request<'_> {
         }
         let channel = self.open_channel(asked).await?;
         let deadline = channel.deadline(SIGNING_SILENCE.within(cx.settings.signing_timeout));
-        let mut gather = Gather::send(&channel, &Message::AskApproval(Box::new(self.referral()))).showing(FOR_APPROVAL);
+        let mut gather = Gather::send(&channel, &Message::AskApproval(Box::new(self.referral())))
+            .showing(SessionStep::WaitingForApproval);
         let is_answer = |message: &Message| matches!(message, Message::Approval(_) | Message::Refuse(_));
         while let Some(reply) = gather.next(deadline, is_answer).await? {
             let Reply::Answer(from, message) = reply else { continue };

@@ -10,6 +10,7 @@ use tss_wallet::{KeyShare, MemberId, Signature};
 use crate::error::{Absence, Missing, MissingList, QuorumError};
 use crate::protocol::signing::coordinator::Request;
 use crate::session::gather::{Gather, Reply};
+use crate::session::table::SessionStep;
 use crate::timeouts::APPROVAL_POLL;
 use crate::validate::summary::entry;
 use crate::wire::approval::{Delegated, Provenance};
@@ -64,7 +65,8 @@ impl Request<'_> {
             self.tracker.release()?;
             self.released.set(true);
             let deadline = channel.now() + 2 * self.time + self.transfer_limit();
-            let mut gather = Gather::send(&channel, &Message::Delegate(Box::new(self.referral()))).showing("signing");
+            let mut gather =
+                Gather::send(&channel, &Message::Delegate(Box::new(self.referral()))).showing(SessionStep::Signing);
             let is_answer = |message: &Message| matches!(message, Message::Delegated(_) | Message::Refuse(_));
             missing.push(match gather.next(deadline, is_answer).await? {
                 Some(Reply::Answer(_, message)) => match self.signatures_in(*message, member, &share) {

@@ -15,9 +15,10 @@ use crate::error::{Absence, Missing, MissingList, QuorumError};
 use crate::protocol::requests::{self, record};
 use crate::protocol::signing::authorize::{self, Allowed};
 use crate::protocol::signing::coordinator::selection::{Fault, Selection};
-use crate::protocol::signing::coordinator::{Caller, FOR_APPROVAL, Request};
+use crate::protocol::signing::coordinator::{Caller, Request};
 use crate::protocol::signing::gate;
 use crate::session::channel::{Received, Session};
+use crate::session::table::SessionStep;
 use crate::timeouts::{APPROVAL_POLL, MIN_APPROVAL_POLL, OWN_APPROVAL_POLL};
 use crate::validate::summary::entry;
 use crate::wire::course::Ending;
@@ -192,7 +193,7 @@ impl Request<'_> {
             return if cx.shutdown.is_stopping() { Err(QuorumError::Stopped) } else { Ok(()) };
         };
         let channel = Session::new(cx.peers, header, inbox, share_state.others());
-        channel.set_state(FOR_APPROVAL, asked);
+        channel.set_state(SessionStep::WaitingForApproval, asked);
         let stopped = loop {
             match channel.next(until).await {
                 Received::Message(_, Message::Answered) | Received::Deadline => break false,

@@ -21,7 +21,7 @@ use crate::protocol::signing::coordinator::Request;
 use crate::protocol::signing::coordinator::selection::{Fault, Selection};
 use crate::session::attempts::{Attempts, Received};
 use crate::session::clock::LinkClock;
-use crate::session::table::SessionInfo;
+use crate::session::table::{SessionInfo, SessionStep};
 use crate::timeouts::{
     BUSY_BACKOFF, LINK_POLL, PER_ACTIVE_SESSION, ROAST_HEDGE, ROAST_HEDGE_PER_ITEM, SIGNING_SILENCE,
     SIGNING_SILENCE_PER_ITEM, Timeout,
@@ -182,7 +182,7 @@ impl Run<'_> {
     }
 
     fn hedge(&self) -> Duration {
-        self.grown(ROAST_HEDGE, ROAST_HEDGE_PER_ITEM)
+        self.grown(ROAST_HEDGE.within(self.request.cx.settings.signing_timeout), ROAST_HEDGE_PER_ITEM)
     }
 
     fn pause(&self) -> Duration {
@@ -342,7 +342,7 @@ impl Run<'_> {
         let request = self.request.sign_request(session, &started.signers, timeout);
         let message = Message::Sign(SignRequest { nonces: nonces.collect(), ..request });
         let signers = self.members(&started.signers);
-        self.channels.show(&session, "signing", signers.clone(), signers.clone());
+        self.channels.show(&session, SessionStep::Signing, signers.clone(), signers.clone());
         for member in signers.into_iter().filter(|member| *member != cx.me()) {
             if !self.channels.send(session, member, &message) {
                 self.leave_out(member, cx.peers.unreachable(member), Fault::Gone, selection);
@@ -426,7 +426,7 @@ impl Run<'_> {
                 self.channels.progressed(&session);
                 self.request.agreed.borrow_mut().insert(party);
                 let waiting = self.members(&self.machine.waiting_for(session));
-                self.channels.show(&session, "signing", self.signers_of(session), waiting);
+                self.channels.show(&session, SessionStep::Signing, self.signers_of(session), waiting);
                 if signatures.is_some() {
                     // The signatures include this member's partial signature, so run the final checks before releasing
                     // them.

@@ -20,6 +20,7 @@ use crate::protocol::signing::coordinator::selection::{Failure, Fault, Selection
 use crate::protocol::signing::pairs::Pairs;
 use crate::session::channel::{Received, Session};
 use crate::session::messenger::Messenger;
+use crate::session::table::SessionStep;
 use crate::timeouts::{BUSY_BACKOFF, ECDSA_ATTEMPT, PER_ACTIVE_SESSION, SIGNING_SILENCE, SIGNING_SILENCE_PER_ITEM};
 use crate::wire::refusal::Refusal;
 use crate::wire::{Message, protocol13};
@@ -173,7 +174,7 @@ impl Request<'_> {
                 return Ok(signatures);
             }
             let waiting = members_of(share_state, &session.waiting_for());
-            channel.set_state("signing", waiting.iter().copied());
+            channel.set_state(SessionStep::Signing, waiting.iter().copied());
             // Cap the total time, so that a member that keeps answering at the last moment still times out.
             let ends = || {
                 let work = pace.pause() + PER_ACTIVE_SESSION * channel.other_active_sessions();

@@ -24,6 +24,7 @@ use crate::session::channel::Received;
 use crate::session::clock::Deadline;
 use crate::session::evidence::Evidence;
 use crate::session::messenger::Messenger;
+use crate::session::table::SessionStep;
 use crate::share::blame;
 use crate::share::epoch::EpochState;
 use crate::share::registry::Shares;
@@ -147,7 +148,7 @@ async fn signatures(
 ) -> Result<Option<Vec<Signature>>, Refusal> {
     let Part { channel, asking, .. } = part;
     let (coordinator, session) = (asking.coordinator, channel.header().session);
-    channel.set_state("signing", [coordinator]);
+    channel.set_state(SessionStep::Signing, [coordinator]);
     loop {
         match channel.next(deadline).await {
             Received::Message(from, Message::Signatures(bytes)) if from == coordinator => {

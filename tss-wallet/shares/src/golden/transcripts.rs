@@ -11,8 +11,8 @@ use keyless_golden::{Golden, check};
 
 use super::share::{public_keys, share};
 use super::{identity, member};
+use crate::keys::{AddressType, Branch, ChainId, KeyId};
 use crate::sign::{self, Commitment, Commitments, NoncePool};
-use crate::wallet::keychain::{AddressType, Branch, ChainId, KeyId};
 use crate::{
     Dkg, DkgParams, Epoch, Outgoing, Redeal, RedealParams, Roster, SessionId, SignItem, SignParams, SigningSession,
     Split,

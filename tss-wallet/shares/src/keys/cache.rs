@@ -17,22 +17,19 @@ static CHILDREN: Cache<([u8; 78], u32), Xpub> = Cache::new();
 static OUTPUT_KEYS: Cache<TapTweakHash, (XOnlyPublicKey, Parity)> = Cache::new();
 
 /// An unhardened child. `None` where BIP32 has no key.
-pub(crate) fn child(parent: &Xpub, number: ChildNumber) -> Option<Xpub> {
+pub fn child(parent: &Xpub, number: ChildNumber) -> Option<Xpub> {
     CHILDREN.get_or_derive((parent.encode(), number.into()), || parent.ckd_pub(SECP256K1, number).ok())
 }
 
 /// The BIP341 output key of an internal key.
-pub(crate) fn output_key(
-    internal: XOnlyPublicKey,
-    merkle_root: Option<TapNodeHash>,
-) -> Option<(XOnlyPublicKey, Parity)> {
+pub fn output_key(internal: XOnlyPublicKey, merkle_root: Option<TapNodeHash>) -> Option<(XOnlyPublicKey, Parity)> {
     let tweak = TapTweakHash::from_key_and_tweak(internal, merkle_root);
     OUTPUT_KEYS.get_or_derive(tweak, || internal.add_tweak(SECP256K1, &tweak.to_scalar()).ok())
 }
 
 /// A table that is emptied when it is full.
 #[derive(Debug)]
-pub(crate) struct Cache<K, V>(Mutex<BTreeMap<K, V>>);
+pub struct Cache<K, V>(Mutex<BTreeMap<K, V>>);
 
 impl<K: Ord, V: Clone> Default for Cache<K, V> {
     fn default() -> Self {

@@ -5,7 +5,8 @@
 //! Source: BIP32 (public derivation), BIP44/49/84/86 (paths, all unhardened).
 
 mod account;
-pub(crate) mod cache;
+#[doc(hidden)]
+pub mod cache;
 mod certificate;
 pub mod fallback;
 mod imported;

@@ -93,7 +93,8 @@ fn decode_xpub(text: &str) -> Option<Xpub> {
 /// An extended public key with its origin. It is stored as its text.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
-pub(crate) struct FallbackKey {
+#[doc(hidden)]
+pub struct FallbackKey {
     /// As Bitcoin Core writes it, without the brackets: `d34db33f/86h/0h/0h`.
     pub origin: String,
     pub xpub: Xpub,
@@ -265,12 +266,14 @@ impl FallbackTerms {
         TxIn { witness: Witness::from_slice(&stack), ..TxIn::default() }.segwit_weight().to_wu()
     }
 
-    pub(crate) fn extended_keys(&self) -> &[FallbackKey] {
+    #[doc(hidden)]
+    pub fn extended_keys(&self) -> &[FallbackKey] {
         &self.keys
     }
 
     /// The leaf as miniscript, with one expression for each key.
-    pub(crate) fn miniscript(&self, keys: &[String]) -> String {
+    #[doc(hidden)]
+    pub fn miniscript(&self, keys: &[String]) -> String {
         match keys {
             [key] => format!("and_v(v:pk({key}),older({}))", self.blocks),
             _ => format!("and_v(v:multi_a({},{}),older({}))", self.threshold, keys.join(","), self.blocks),
@@ -278,7 +281,8 @@ impl FallbackTerms {
     }
 
     /// The script of [`Self::miniscript`], with one child of each key.
-    pub(crate) fn script(&self, keys: &[XOnlyPublicKey]) -> ScriptBuf {
+    #[doc(hidden)]
+    pub fn script(&self, keys: &[XOnlyPublicKey]) -> ScriptBuf {
         let mut script = Builder::new();
         if let [key] = keys {
             script = script.push_x_only_key(key).push_opcode(OP_CHECKSIGVERIFY);

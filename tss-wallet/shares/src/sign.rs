@@ -26,7 +26,8 @@ mod item;
 mod mode;
 pub mod nonces;
 mod one_round;
-pub(crate) mod parallel;
+#[doc(hidden)]
+pub mod parallel;
 mod protocol13;
 mod roast;
 mod scalar;

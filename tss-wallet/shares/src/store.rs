@@ -41,8 +41,7 @@ pub use watermark::WATERMARK_FILE;
 use self::connection::Connection;
 use self::recovery::Creation;
 use self::schema::Migration;
-use crate::wallet::ledger::archive;
-use crate::wallet::storage::{Durability, Row, Rows, Storage, StorageError, Table, Write};
+use crate::storage::{Durability, Row, Rows, Storage, StorageError, Table, Write};
 
 /// The column families of a wallet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -499,7 +498,7 @@ impl Storage for Arc<WalletDb> {
                 None => batch.delete(write.table.into(), write.key.as_slice()),
             };
         }
-        if writes.iter().any(archive::adds_transactions) {
+        if writes.iter().any(Write::adds_archived_transactions) {
             schema::require(self, &mut batch, schema::ARCHIVE_VERSION)?;
         }
         let sync = if durability == Durability::Promise { Sync::Yes } else { Sync::No };

@@ -3,7 +3,7 @@
 //! The machines run unchanged. Only the operating system's entropy and the clock are replaced.
 
 #[allow(dead_code, reason = "only the simulation seeds a generator")]
-#[path = "../../../node/sim/src/entropy.rs"]
+#[path = "../../../../node/sim/src/entropy.rs"]
 mod system_entropy;
 
 use std::cell::Cell;

@@ -38,6 +38,17 @@ pub struct Write {
     pub value: Option<Vec<u8>>,
 }
 
+/// The row of [`Table::Script`] that counts the archived transactions.
+#[doc(hidden)]
+pub const ARCHIVE_COUNT_KEY: &[u8] = b"n";
+
+impl Write {
+    /// Whether this is part of a batch that leaves transactions in the archive.
+    pub(crate) fn adds_archived_transactions(&self) -> bool {
+        self.table == Table::Script && self.key == ARCHIVE_COUNT_KEY && self.value.is_some()
+    }
+}
+
 /// How long a write may stay in memory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Durability {
@@ -97,7 +108,8 @@ pub trait Reader: Send + Sync {
 }
 
 /// The range of the keys that start with a prefix. The prefix must have a byte below 255.
-pub(crate) fn prefix_range(prefix: &[u8]) -> Range<Vec<u8>> {
+#[doc(hidden)]
+pub fn prefix_range(prefix: &[u8]) -> Range<Vec<u8>> {
     let mut end = prefix.to_vec();
     while end.pop_if(|last| *last == u8::MAX).is_some() {}
     if let Some(last) = end.last_mut() {

@@ -5,7 +5,7 @@ use std::ops::Range;
 use rocksdb::{Direction, IteratorMode, PrefixRange, ReadOptions};
 
 use super::{Family, StoreError, WalletDb};
-use crate::wallet::storage::{KeyOrder, Reader, Rows, StorageError, Table};
+use crate::storage::{KeyOrder, Reader, Rows, StorageError, Table};
 
 impl WalletDb {
     /// Up to `count` rows with a prefix, in order, from the key `first` on.

@@ -11,8 +11,8 @@ use rand::seq::SliceRandom;
 
 use super::stage::Started;
 use crate::ids::{Epoch, PartyIndex, SessionId};
+use crate::keys::{AddressType, Branch, ChainId, KeyId};
 use crate::sign::{SignItem, SignParams, SigningSession};
-use crate::wallet::keychain::{AddressType, Branch, ChainId, KeyId};
 use crate::{
     Dkg, DkgParams, EcdsaMode, EcdsaModes, KeyShare, MemberId, Redeal, RedealParams, Roster, SigningIdentity, Split,
 };

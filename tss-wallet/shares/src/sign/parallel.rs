@@ -24,7 +24,7 @@ pub fn keep_on_this_thread() {
 
 /// The cost of one item, which decides how many items justify waking other threads.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Cost {
+pub enum Cost {
     /// A few curve multiplications: about 0.1 ms.
     Curve,
     /// A round of ECDSA signing: up to a millisecond, or several in the DKLs23 library.
@@ -60,7 +60,7 @@ pub(super) fn map<T: Send, R: Send>(
 }
 
 /// Like [`map`]. Every item runs, and the error is that of the first item that failed.
-pub(crate) fn try_map<T: Send, R: Send, E: Send>(
+pub fn try_map<T: Send, R: Send, E: Send>(
     cost: Cost,
     items: impl IntoIterator<Item = T>,
     work: impl Fn(T) -> Result<R, E> + Sync,
