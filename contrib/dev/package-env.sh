@@ -4,9 +4,6 @@
 
 # Objects that another script compiled without these flags must not get in.
 export CARGO_TARGET_DIR=$CARGO_TARGET_DIR/package CARGO_INCREMENTAL=0
-profile_dir=$CARGO_TARGET_DIR/release
-# shellcheck disable=SC2034  # read by the script that sources this file
-bin_dir=${KEYLESS_BIN:-$profile_dir}
 unset KEYLESS_CORE_BUILD CPPFLAGS LDFLAGS
 
 # Unpacks the libraries, so that their folder exists. Its name differs between mirrors of crates.io.

@@ -10,7 +10,8 @@ use zeroizing_alloc::ZeroAlloc;
 static ALLOCATOR: ZeroAlloc<System> = ZeroAlloc(System);
 
 /// Read here and not in the library, so that a new commit recompiles only this file.
-const COMMIT: &str = git_version::git_version!(args = ["--always", "--dirty", "--exclude=*"], fallback = "unknown");
+const COMMIT: &str =
+    git_version::git_version!(args = ["--always", "--abbrev=12", "--dirty", "--exclude=*"], fallback = "unknown");
 
 fn main() {
     let argv: Vec<_> = std::env::args_os().collect();

@@ -67,14 +67,6 @@ class Costs:
         return limit is not None and self.weight > limit
 
     @property
-    def is_too_heavy_to_select(self):
-        """By the estimate of Core's coin selection, which rounds up each input, if that counted the named inputs too."""
-        tx, limit = self.tx, self.request.call.get("max_tx_weight")
-        frame = 10 + len(compact(len(self.paid))) + sum(len(it.encode()) for it in tx.outputs)
-        estimate = 4 * (frame + sum(vsize(self.input_weight(point)) for point in tx.points))
-        return limit is not None and bool(self.request.named) and bool(self.chosen) and estimate > limit
-
-    @property
     def own_fee(self):
         return fee_at(self.request.rate, vsize(self.weight))
 

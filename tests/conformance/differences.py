@@ -55,8 +55,7 @@ def exports_keys(it):
 
 
 def core_is_too_heavy(it):
-    is_too_heavy = it.detail and (it.detail.is_too_heavy or it.detail.is_too_heavy_to_select)
-    return is_too_heavy and (it.has("success", TOO_HEAVY) or it.has("fee", "fee"))
+    return it.detail and it.detail.is_too_heavy and (it.has("success", TOO_HEAVY) or it.has("fee", "fee"))
 
 
 def has_weight_limit(it):

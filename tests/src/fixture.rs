@@ -13,7 +13,7 @@ use crate::quorum::Discovery;
 use crate::{Daemon, Options, Quorum, RpcClient};
 
 /// The releases that have a fixture.
-pub const RELEASES: [&str; 5] = ["c0e13f9", "f185abe", "0.2.0", "0.3.0", "0.4.0"];
+pub const RELEASES: [&str; 6] = ["c0e13f9", "f185abe", "0.2.0", "0.3.0", "0.4.0", "0.5.0"];
 /// For writing and opening a fixture. The clock stands still, because a member signs nothing while its tip looks old.
 /// Block files compress well when they are not obfuscated.
 pub const CONF: [&str; 2] = ["mocktime=1735689600", "blocksxor=0"];
@@ -38,6 +38,9 @@ pub const LOOSENING_DELAY: u64 = 3_600;
 pub const NOTIFYING: &str = "notifying";
 /// The recorded descriptor and PSBTs of the multisig in which the office's wallet `vault` has a key. Since 0.4.0.
 pub const MULTISIG: &str = "multisig";
+/// The directory of a 2-of-2 with recovery keys. For member `N` it has the words `N.words`, the backup folder `N.backups` and the
+/// wallet volume `N.volume`. Since 0.5.0.
+pub const VOLUMES: &str = "volumes";
 
 /// The directory of a member of the office.
 pub fn office_dir(member: usize) -> String {

@@ -11,6 +11,7 @@ mod startup;
 mod upgrade;
 mod upgrade_office;
 mod upgrade_safeguards;
+mod upgrade_volumes;
 mod wallet_volume;
 
 use std::time::Duration;

@@ -87,6 +87,8 @@ fn a_weight_limit_is_met_if_any_selection_meets_it() {
     assert_eq!(scene.pay(&limited(840)).inputs.len(), 2);
     let beside = |weight| SpendParams { inputs: vec![named(coins[0], None)], ..limited(weight) };
     assert_eq!(scene.pay(&beside(1_110)).inputs.len(), 3);
+    // 42 for the frame, 124 for each of two outputs and 271 for each input. Rounded to vbytes, they would take 1,108.
+    assert_eq!(scene.pay(&beside(1_103)).inputs.len(), 3);
     let mut refusal = |params| scene.wallet.create_transaction(&params, &mut scene.rng).unwrap_err();
     assert!(matches!(refusal(limited(700)), SpendError::InputsTooHeavy));
     assert!(matches!(refusal(beside(840)), SpendError::CombinationTooHeavy));

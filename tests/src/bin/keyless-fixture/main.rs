@@ -3,6 +3,7 @@
 
 mod office;
 mod vault;
+mod volumes;
 
 use std::fs;
 use std::path::Path;
@@ -15,7 +16,7 @@ use bitcoin::{
     Address, Amount, Network, OutPoint, ScriptBuf, Transaction, TxIn, TxOut, Witness, absolute, transaction,
 };
 use keyless_tests::fixture::{
-    CONF, ENCRYPTED_MEMBER, HISTORY, KILLED, MULTISIG, NOTIFYING, OFFICE, PASSPHRASE, SOLO, SUPPLIER, answers,
+    CONF, ENCRYPTED_MEMBER, HISTORY, KILLED, MULTISIG, NOTIFYING, OFFICE, PASSPHRASE, SOLO, SUPPLIER, VOLUMES, answers,
     backup_answers, history_answers, member_dir, tar,
 };
 use keyless_tests::quorum::Discovery;
@@ -35,6 +36,7 @@ fn main() {
     recorded[KILLED] = record_killed(dir.path());
     recorded[NOTIFYING] = record_notifying(dir.path());
     (recorded[OFFICE], recorded[MULTISIG]) = office::record(dir.path());
+    recorded[VOLUMES] = volumes::record(&dir.path().join(VOLUMES));
     let options =
         ["--sort=name", "--owner=0", "--group=0", "--exclude=debug.log", "--exclude=.cookie", "--exclude=LOG*"];
     tar(dir.path(), &[options.as_slice(), &["-czf", &format!("{out}.tar.gz"), "."]].concat());

@@ -154,10 +154,18 @@ impl Offer<'_> {
             choice = select(named_weight, false);
         }
         if choice.is_err() && named_weight > 0 {
-            choice = match select(0, false) {
-                Ok(_) => return Err(SpendError::CombinationTooHeavy),
-                refused => refused,
-            };
+            // As in Core, the change may use what the estimates have rounded up. The finished transaction is weighed exactly.
+            choice = select(0, false);
+            if let Ok(Choice { outpoints, .. }) = &choice {
+                let added = outpoints.iter().map(|outpoint| Ok(vbytes(self.input(*outpoint)?.weight) * 4));
+                let weight = added.sum::<Result<u64, SpendError>>()?.cast_signed() + named_weight;
+                // No later check weighs a TRUC child.
+                let room =
+                    self.aim.max_child_weight.map_or(self.aim.max_input_weight, |room| room - self.aim.change_weight);
+                if weight > room {
+                    return Err(SpendError::CombinationTooHeavy);
+                }
+            }
         }
         let Choice { outpoints, discount, .. } = choice.map_err(|reason| match reason {
             NoSelection::NoRoomForInputs => SpendError::NoRoomForInputs,
