@@ -93,6 +93,8 @@ pub(crate) struct Declaration {
     /// A call that repeats one whose client has gone returns the same payment.
     pub joins_repeats: bool,
     pub relay_wait: Option<RelayWait>,
+    /// It changes the clock or the chain without the knowledge of peers, so a bare devnet repeats it on every member.
+    pub is_for_all_members: bool,
     /// The summary, and further paragraphs.
     pub about: &'static [&'static str],
     pub params: &'static [Param],
@@ -115,6 +117,7 @@ pub(crate) const fn kernel(name: &'static str, category: Category, role: Role, e
         is_usually_brief: false,
         joins_repeats: false,
         relay_wait: None,
+        is_for_all_members: false,
         about: &[],
         params: &[],
         results: None,
@@ -186,6 +189,10 @@ impl Declaration {
 
     pub(crate) const fn compares_nodes(self) -> Self {
         Self { relay_wait: Some(RelayWait::Before), ..self }
+    }
+
+    pub(crate) const fn for_all_members(self) -> Self {
+        Self { is_for_all_members: true, ..self }
     }
 
     pub(crate) const fn mines(self) -> Self {

@@ -58,6 +58,11 @@ pub fn relay_wait(name: &str) -> Option<RelayWait> {
     declaration(name)?.relay_wait
 }
 
+#[doc(hidden)]
+pub fn is_for_all_members(name: &str) -> bool {
+    declaration(name).is_some_and(|declared| declared.is_for_all_members)
+}
+
 // Arguments of the kernel's rows: only what the command line needs is known of them here; Core checks the rest.
 
 const fn text(names: &'static str) -> Param {

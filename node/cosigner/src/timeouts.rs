@@ -64,7 +64,9 @@ pub const START_GRACE: Duration = Duration::from_secs(6);
 pub const SAME_CALL: Duration = Duration::from_millis(500);
 /// How long a coordinator waits for a signer's chain to reach its own, and how often it looks.
 pub const CATCH_UP_GRACE: Duration = Duration::from_secs(6);
-pub const CATCH_UP_POLL: Duration = Duration::from_millis(100);
+pub const CATCH_UP_POLL: Duration = Duration::from_millis(10);
+/// Doubles with each attempt that a signer has refused although its chain had arrived.
+pub const CATCH_UP_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Shortens one of these waits, so that it leaves part of a short signing timeout for signing.
 pub fn gap_within(grace: Duration, signing_timeout: Duration) -> Duration {

@@ -12,8 +12,6 @@ use keyless_rpc::json::Value;
 
 /// The path of the devnet's program. A devnet that is not bare has nothing there.
 const PROGRAM_VARIABLE: &str = "KEYLESS_DEVNET_REPEATER";
-/// These change a node's clock or chain without its peers' knowledge, and co-signers sign only what fits their own chain.
-const CALLS_FOR_ALL: [&str; 4] = ["setmocktime", "invalidateblock", "reconsiderblock", "preciousblock"];
 /// How long a call waits for equal heights, which the script may have prevented on purpose.
 const PATIENCE: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_millis(40);
@@ -28,7 +26,9 @@ pub fn on_all_members<T, E>(
     params_json: &str,
     call: impl FnOnce() -> Result<T, E>,
 ) -> Result<T, E> {
-    let Some(others) = CALLS_FOR_ALL.contains(&method).then(OtherMembers::find).flatten() else { return call() };
+    let Some(others) = keyless_rpc::methods::is_for_all_members(method).then(OtherMembers::find).flatten() else {
+        return call();
+    };
     let _turn = REPEATING.lock().unwrap_or_else(PoisonError::into_inner);
     // Blocks on their way must arrive under the old clock, and before they are invalidated.
     let started = Instant::now();

@@ -59,7 +59,7 @@ pub(super) const METHODS: &[Declaration] = &[
         ]),
     ]),
     kernel("loadtxoutset", Blockchain, Administrator, Quick).params(params![line("path")]),
-    kernel("preciousblock", Blockchain, Administrator, Quick).params(params![text("blockhash")]),
+    kernel("preciousblock", Blockchain, Administrator, Quick).for_all_members().params(params![text("blockhash")]),
     kernel("pruneblockchain", Blockchain, Administrator, Quick).params(params![json("height")]),
     kernel("savemempool", Blockchain, Administrator, Quick),
     kernel("scanblocks", Blockchain, Administrator, Quick).params(params![

@@ -52,9 +52,9 @@ pub(super) const METHODS: &[Declaration] = &[
     kernel("getmempoolfeeratediagram", Hidden, Viewer, Quick),
     kernel("getorphantxs", Hidden, Administrator, Quick).params(params![json("verbosity")]),
     kernel("getrpcinfo", Control, Administrator, Quick),
-    kernel("invalidateblock", Hidden, Administrator, Quick).params(params![text("blockhash")]),
+    kernel("invalidateblock", Hidden, Administrator, Quick).for_all_members().params(params![text("blockhash")]),
     kernel("logging", Control, Administrator, Quick).params(params![json("include"), json("exclude")]),
-    kernel("reconsiderblock", Hidden, Administrator, Quick).params(params![text("blockhash")]),
-    kernel("setmocktime", Hidden, Administrator, Quick).params(params![json("timestamp")]),
+    kernel("reconsiderblock", Hidden, Administrator, Quick).for_all_members().params(params![text("blockhash")]),
+    kernel("setmocktime", Hidden, Administrator, Quick).for_all_members().params(params![json("timestamp")]),
     kernel("syncwithvalidationinterfacequeue", Hidden, Administrator, Quick),
 ];

@@ -22,7 +22,9 @@ pub struct Disk;
 
 impl Store for Disk {
     fn open(&self, path: &Path) -> Result<Arc<WalletDb>, StoreError> {
-        WalletDb::open(path).map(Arc::new)
+        // Test suites waive syncs. They create many wallets, and keep few of them open.
+        let open = if keyless_durable::is_unsynced(path) { WalletDb::open_quickly } else { WalletDb::open };
+        open(path).map(Arc::new)
     }
 }
 

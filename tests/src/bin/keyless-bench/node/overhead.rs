@@ -1,4 +1,4 @@
-//! Memory and `getblockchaininfo` on a short chain, with default options, beside bitcoind.
+//! Memory and calls a second on a short chain, with default options, beside bitcoind.
 
 use keyless_tests::{Daemon, Options};
 use serde_json::json;
@@ -41,7 +41,9 @@ pub fn run(wallet_bitcoind: Option<&Bitcoind>) -> bool {
             side.mine(BLOCKS, &foreign(AddressType::Bech32));
         }
     }
-    let rates = compare(RPC_RUNS, |at| throughput(nodes[at], "getblockchaininfo", &json!([]), RPC_SECS));
-    table.row(&format!("getblockchaininfo, {CONNECTIONS} connections"), rates, "/s", Aim::AtLeast(1.0));
+    for (method, least) in [("getblockcount", 1.3), ("getblockchaininfo", 1.0)] {
+        let rates = compare(RPC_RUNS, |at| throughput(nodes[at], method, &json!([]), RPC_SECS));
+        table.row(&format!("{method}, {CONNECTIONS} connections"), rates, "/s", Aim::AtLeast(least));
+    }
     table.finish()
 }

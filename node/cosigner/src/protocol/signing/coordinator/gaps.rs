@@ -19,7 +19,7 @@ use crate::protocol::signing::coordinator::Request;
 use crate::protocol::signing::coordinator::selection::{Fault, Selection};
 use crate::protocol::{gossip, repair_wait};
 use crate::session::table::Inbound;
-use crate::timeouts::{CATCH_UP_GRACE, CATCH_UP_POLL, MAX_SIGNING_SESSION, gap_within};
+use crate::timeouts::{CATCH_UP_BACKOFF, CATCH_UP_GRACE, CATCH_UP_POLL, MAX_SIGNING_SESSION, gap_within};
 use crate::validate::mempool::{is_about_coins, may_need_a_block, unconfirmed_ancestors};
 use crate::wire::refusal::Refusal;
 
@@ -160,7 +160,8 @@ impl<'a> Request<'a> {
     /// Waits until one of the members has this node's present height. Returns false if none gets there in time.
     async fn until_caught_up(&self, members: &[MemberId], retries: u32) -> bool {
         let ends = Instant::now() + gap_within(CATCH_UP_GRACE, self.cx.settings.signing_timeout);
-        let (mine, mut pause) = (self.cx.chain.tip().height, CATCH_UP_POLL * 2_u32.pow(retries));
+        let mine = self.cx.chain.tip().height;
+        let mut pause = if retries == 0 { CATCH_UP_POLL } else { CATCH_UP_BACKOFF * 2_u32.pow(retries) };
         while !members.is_empty() && Instant::now() < ends {
             sleep(std::mem::replace(&mut pause, CATCH_UP_POLL)).await;
             if members.iter().any(|member| self.lower_height(member, mine).is_none()) {
