@@ -53,6 +53,8 @@ exports() {
     metrics=$(curl --silent --user "$(cat bob/.bitcoin/regtest/.cookie)" http://127.0.0.1:20020/metrics)
     grep -q "^${1}[ {]" <<<"$metrics"
 }
-for series in $(block monitoring 'alert: KeylessDown' | grep -o 'keyless_[a-z_]*') 'keyless_decisions_total{decision="refuse"}'; do
+# This quorum has no webhook.
+mapfile -t alerted < <(grep -o 'keyless_[a-z_]*' "${root:?}/contrib/keyless-alerts.yml" | grep -v webhook | sort -u)
+for series in "${alerted[@]}" 'keyless_decisions_total{decision="refuse"}'; do
     eventually exports "$series"
 done

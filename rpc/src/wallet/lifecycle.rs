@@ -19,7 +19,8 @@ use super::all_wallets::{Task, left_out, others_remaining};
 use super::backend::{self, Redealt, Result};
 use super::select;
 
-const NEW_BACKUPS: &str = "The new epoch outdates all backups. Run backupwallet on every member afterwards.";
+const NEW_BACKUPS: &str =
+    "The new epoch outdates all backups. Then run backupwallet on members without a recovery key.";
 const CONTINUES: &str = "While approvals are missing, the call fails at once and the change continues by itself when they \
     are given. listsigningsessions shows it, and abortsigningsession ends it. It waits for a day at most, also across \
     a restart of this node. Repeating the call is safe: the first repeat after the change has finished returns its result.";

@@ -1,4 +1,4 @@
-//! The traps that ADR 1 names (`node/docs/design/adr`), each with a test.
+//! Traps that ADR 1 names (`node/docs/design/adr`), each with a test.
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;

@@ -157,7 +157,7 @@ impl Offer<'_> {
             // As in Core, the change may use what the estimates have rounded up. The finished transaction is weighed exactly.
             choice = select(0, false);
             if let Ok(Choice { outpoints, .. }) = &choice {
-                let added = outpoints.iter().map(|outpoint| Ok(vbytes(self.input(*outpoint)?.weight) * 4));
+                let added = outpoints.iter().map(|outpoint| Ok(vbytes(self.input(*outpoint)?.1.weight) * 4));
                 let weight = added.sum::<Result<u64, SpendError>>()?.cast_signed() + named_weight;
                 // No later check weighs a TRUC child.
                 let room =
