@@ -59,7 +59,7 @@ pub(super) fn map<T: Send, R: Send>(
     items.into_par_iter().with_min_len(cost.items_per_thread()).map(work).collect()
 }
 
-/// Like [`map`]. Every item runs, and the error is that of the first item that failed.
+/// Like `map`. Every item runs, and the error is that of the first item that failed.
 pub fn try_map<T: Send, R: Send, E: Send>(
     cost: Cost,
     items: impl IntoIterator<Item = T>,
