@@ -24,7 +24,9 @@ use keyless_cosigner::env::Environment;
 use keyless_cosigner::error::state::StateError;
 use keyless_cosigner::protocol::reshare;
 use keyless_cosigner::protocol::warnings::publish_copies;
-use keyless_cosigner::schema::keys::{ENCRYPTED_BACKUP, SCHEDULED_FULL_POLICY, SCHEDULED_POLICY};
+use keyless_cosigner::schema::keys::{
+    ENCRYPTED_BACKUP, LOG_INDEX_OMITTED, LOG_INDEX_PREFIX, SCHEDULED_FULL_POLICY, SCHEDULED_POLICY,
+};
 use keyless_cosigner::share::directory;
 use keyless_durable as durable;
 use keyless_rpc::wallet::backend::BackupStatus;
@@ -146,7 +148,7 @@ impl Backup {
         if let Some(own) = parts.first_mut() {
             own.files.extend(own_seal);
         }
-        durable::replace_with(file, |out| archive::encode(&parts, out)).map_err(archive::io(file))?;
+        durable::replace_with(file, |out| archive::encode(&parts, out, file)).map_err(archive::io(file))?;
         Ok(stamp)
     }
 
@@ -168,7 +170,10 @@ impl Backup {
                     balance::encode(tip.height, keys.quorum.core().chain().now(), &wallet.balances(0, false, true));
                 rows.push((Family::Meta, balance::KEY.to_vec(), row.map_err(|_| ArchiveError::Damaged)?));
             }
-            let edits = Edits { is_omitted, rows };
+            // The index of the replicated facts is half as large as they are, and loading the wallet rebuilds it.
+            let skipped = keys.map(|_| (Family::Claims, LOG_INDEX_PREFIX));
+            rows.extend(skipped.map(|_| (Family::Claims, LOG_INDEX_OMITTED.to_vec(), Vec::new())));
+            let edits = Edits { is_omitted, skipped, rows };
             let read = || archive::read_part(dir, "", self.ledger.db(), &edits);
             match keys {
                 Some(keys) => keys.share_state.enforcer().with_writes_paused(read)?,
@@ -176,7 +181,7 @@ impl Backup {
             }
         };
         let mut parts = vec![own];
-        let edits = Edits { is_omitted, rows: Vec::new() };
+        let edits = Edits { is_omitted, ..Edits::NONE };
         if let Some(Keys { quorum: Quorum::Embedded(embedded), .. }) = keys {
             for share_state in embedded.other_states() {
                 let name = share_state.dir().file_name().map(|name| name.to_string_lossy().into_owned());
@@ -210,7 +215,7 @@ impl Backup {
         let db = create_dir_without_keys(self.env.store.as_ref(), &dir)?;
         self.ledger.lock().export_watch_only(Box::new(Arc::clone(&db)))?;
         let parts = [archive::read_part(&dir, "", &db, &Edits::NONE)?];
-        durable::replace_with(destination, |file| archive::encode(&parts, file))?;
+        durable::replace_with(destination, |file| archive::encode(&parts, file, destination))?;
         drop(db);
         Ok(archive::remove(&dir).await?)
     }

@@ -6,6 +6,8 @@
 
 mod account;
 #[doc(hidden)]
+pub mod bulk;
+#[doc(hidden)]
 pub mod cache;
 mod certificate;
 pub mod fallback;

@@ -23,15 +23,16 @@ pub(crate) mod wire;
 use std::collections::BTreeMap;
 
 use dkls23_secp256k1::protocols::PartyIndex as DklsIndex;
-use dkls23_secp256k1::utilities::hashes::tagged_hash_as_scalar;
 use dkls23_secp256k1::utilities::multiplication::{MulReceiver, MulSender};
 use dkls23_secp256k1::utilities::ot::extension::{BATCH_SIZE, OTEReceiver, OTESender};
 use dkls23_secp256k1::utilities::zero_shares::ZeroShare;
-use k256::{Scalar, Secp256k1};
+use k256::elliptic_curve::ops::Reduce;
+use k256::{FieldBytes, Scalar, Secp256k1};
 use rand_chacha::ChaCha20Rng;
 use rand_chacha::rand_core::RngCore;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use sha2::{Digest, Sha256};
 use zeroize::Zeroizing;
 
 pub(crate) use error::PairError;
@@ -48,6 +49,7 @@ use wire::{First, Second, Seeds, Third, Transfer};
 pub(crate) type PairMessages = BTreeMap<PartyIndex, PairMessage>;
 
 const RNG_TAG: &str = "keyless/pair-setup/rng";
+const GADGET_TAG: &[u8] = b"keyless/pair-setup/gadget/v1";
 
 /// This member's side of all its pairs, at one stage: [`Committed`], [`Opened`] or [`Answered`].
 #[cfg_attr(test, derive(Clone))]
@@ -120,10 +122,16 @@ impl Pair {
 
     /// The gadget vector hides the receiver's input from the sender, so the receiver chooses its seed.
     fn gadget(&self, receiver: PartyIndex, seeds: &Seeds) -> Vec<Scalar> {
-        let session = self.session("gadget");
+        // The library's `tagged_hash_as_scalar` of these parts and the index. All but the last block is hashed only once.
+        let mut common = Sha256::new();
+        for part in [GADGET_TAG, &self.session("gadget"), &[receiver.get()], &seeds.gadget] {
+            common.update((part.len() as u64).to_be_bytes());
+            common.update(part);
+        }
+        common.update((size_of::<u16>() as u64).to_be_bytes());
         let element = |index: u16| {
-            let parts: [&[u8]; 4] = [&session, &[receiver.get()], &seeds.gadget, &index.to_be_bytes()];
-            tagged_hash_as_scalar::<Secp256k1>(b"keyless/pair-setup/gadget/v1", &parts)
+            let hash: [u8; 32] = common.clone().chain_update(index.to_be_bytes()).finalize().into();
+            Scalar::reduce(&FieldBytes::from(hash))
         };
         (0..BATCH_SIZE).map(element).collect()
     }

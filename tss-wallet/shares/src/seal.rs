@@ -163,9 +163,12 @@ impl SealKey {
             return Err(SealError::Parameters);
         }
         let cost = argon2::Params::new(memory_kib, passes, lanes, Some(32)).map_err(|_| SealError::Parameters)?;
+        let mut memory = argon2_memory(cost.block_count());
         let argon = argon2::Argon2::new(argon2::Algorithm::Argon2id, argon2::Version::V0x13, cost);
         let mut sealing = Self { key: Box::new([0; 32]), protection: Protection::Passphrase(params) };
-        argon.hash_password_into(passphrase, &salt, sealing.key.as_mut()).map_err(|_| SealError::Parameters)?;
+        argon
+            .hash_password_into_with_memory(passphrase, &salt, sealing.key.as_mut(), &mut memory)
+            .map_err(|_| SealError::Parameters)?;
         Ok(sealing)
     }
 
@@ -174,6 +177,24 @@ impl SealKey {
     pub fn protection(&self) -> &Protection {
         &self.protection
     }
+}
+
+/// Argon2's working memory, on huge pages where the system has them. Small pages make a derivation take half as long again,
+/// which an attacker's would not.
+fn argon2_memory(blocks: usize) -> Vec<argon2::Block> {
+    const HUGE_PAGE_BYTES: usize = 2 << 20;
+    let mut memory: Vec<argon2::Block> = Vec::with_capacity(blocks);
+    let start = memory.as_mut_ptr().cast::<u8>();
+    let unaligned = start.align_offset(HUGE_PAGE_BYTES);
+    if let Some(bytes) = (blocks * size_of::<argon2::Block>()).checked_sub(unaligned) {
+        // SAFETY: the range lies within the allocation, and this advice changes no contents. A refusal only costs time.
+        #[cfg(target_os = "linux")]
+        unsafe {
+            libc::madvise(start.add(unaligned).cast(), bytes - bytes % HUGE_PAGE_BYTES, libc::MADV_HUGEPAGE)
+        };
+    }
+    memory.resize(blocks, argon2::Block::default());
+    memory
 }
 
 /// What a blob belongs to.

@@ -32,6 +32,7 @@ use self::index::ScriptIndex;
 use self::leaf::{Leaf, ranged_descriptor};
 use self::lookahead::{Lookahead, row_start};
 use super::descriptors::{branch_descriptor, key_descriptor};
+use crate::keys::bulk;
 use crate::keys::cache::{self, Cache};
 use crate::keys::fallback::FallbackTerms;
 pub use crate::keys::{AccountXpub, AddressType, Branch, ChainId, KeyId, KeyInfo, UnknownAddressType};
@@ -99,17 +100,17 @@ impl Chain {
     }
 
     fn child(&self, index: u32) -> Option<PublicKey> {
-        let child = ChildNumber::from_normal_idx(index).ok()?;
-        self.branch_key.ckd_pub(SECP256K1, child).ok().map(|key| key.public_key)
+        bulk::child(&self.branch_key, ChildNumber::from_normal_idx(index).ok()?)
     }
 
     fn key_and_script(&self, index: u32) -> Option<(PublicKey, ScriptBuf)> {
         let key = self.child(index)?;
-        let script = match &self.leaf {
-            Some(leaf) => ScriptBuf::new_p2tr(SECP256K1, key.x_only_public_key().0, Some(leaf.merkle_root(index)?)),
-            None => script_of(self.id.address_type, key),
+        let merkle_root = match (&self.leaf, self.id.address_type) {
+            (Some(leaf), _) => Some(leaf.merkle_root(index)?),
+            (None, AddressType::Bech32m) => None,
+            (None, address_type) => return Some((key, script_of(address_type, key))),
         };
-        Some((key, script))
+        Some((key, ScriptBuf::new_p2tr_tweaked(bulk::output_key(&key, merkle_root)?.dangerous_assume_tweaked())))
     }
 
     /// [`Self::key_and_script`] through the caches in which signing will look for the same key.

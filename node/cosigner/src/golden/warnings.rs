@@ -65,5 +65,6 @@ fn the_records_of_a_busy_service_match_the_golden_bytes() {
         golden.bytes("unpaid-addresses/subject", UnpaidAddresses::SUBJECT);
         golden.value("unpaid-addresses", &UnpaidAddresses(vec![member(1)]));
         golden.bytes("overflow-shared/key", crate::schema::keys::OVERFLOW_SHARED);
+        golden.bytes("index-omitted/key", crate::schema::keys::LOG_INDEX_OMITTED);
     });
 }

@@ -95,6 +95,8 @@ pub const FACT_PREFIX: &[u8] = b"replica/fact/";
 pub const LOG_HEAD_PREFIX: &[u8] = b"replica/head/";
 /// The topic and subject of each fact, by log and position.
 pub const LOG_INDEX_PREFIX: &[u8] = b"replica/index/";
+/// Present in a backup, which omits that index, and in a restored wallet until the index is rebuilt.
+pub const LOG_INDEX_OMITTED: &[u8] = b"replica/index-omitted";
 /// The digest of the idempotency records that each member sent last.
 pub const PAYMENTS_DIGEST_PREFIX: &[u8] = b"replica/payments/";
 /// Present once the ledger has queued the changes that a full log of 0.4.0 may have kept on this member.

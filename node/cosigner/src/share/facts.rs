@@ -29,7 +29,7 @@ use crate::schema::rows;
 use crate::share::facts::backlog::{Backlog, postponed_row_key, unapplied_row_key};
 use crate::share::facts::cache::Cache;
 use crate::share::facts::dead_locks::Compactions;
-use crate::share::facts::log::{FACT, LogHead, read_fact};
+use crate::share::facts::log::{FACT, LogHead, read_fact, restore_index};
 use crate::share::facts::open_payments::{ChangedPayments, payment_id};
 use crate::share::facts::update::{Logs, Update};
 use crate::wire::Blob;
@@ -72,6 +72,8 @@ pub struct FactStore {
 
 impl FactStore {
     pub(crate) fn open(db: &Arc<WalletDb>, wallet: WalletId) -> Result<Self, StateError> {
+        // A wallet on a full disk still opens. The next load tries again.
+        rows::or_warn(db, restore_index(db, &wallet));
         let heads = rows::all::<LogHead>(db, FACT, LOG_HEAD_PREFIX)?.into_iter().map(|(_, head)| (head.log, head));
         let logs = Mutex::new(Logs {
             heads: heads.collect(),

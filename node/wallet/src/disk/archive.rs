@@ -84,12 +84,14 @@ pub enum ArchiveError {
 /// How a copy differs from its database.
 pub(crate) struct Edits {
     pub is_omitted: fn(Family, &[u8]) -> bool,
+    /// The rows of a family with this prefix are omitted too, and not even read.
+    pub skipped: Option<(Family, &'static [u8])>,
     /// Rows to insert or replace, each with its key and value.
     pub rows: Vec<(Family, Vec<u8>, Vec<u8>)>,
 }
 
 impl Edits {
-    pub const NONE: Self = Self { is_omitted: |_, _| false, rows: Vec::new() };
+    pub const NONE: Self = Self { is_omitted: |_, _| false, skipped: None, rows: Vec::new() };
 }
 
 /// The contents of one co-signer's directory.
@@ -127,20 +129,39 @@ pub(crate) fn read_part(dir: &Path, name: &str, db: &WalletDb, edits: &Edits) ->
             files.push((file.to_owned(), fs::read(&path).map_err(io(&path))?));
         }
     }
-    let mut families = Vec::new();
-    for (number, family) in (0_u8..).zip(Family::ALL) {
-        let mut rows = Rows::default();
-        let replacements = Vec::from_iter(edits.rows.iter().filter(|(other, ..)| *other == family));
-        db.visit(family, |key, value| {
-            if (edits.is_omitted)(family, key) || replacements.iter().any(|(_, replaced, _)| replaced == key) {
-                return Ok(());
-            }
-            rows.push(key, value, dir).map_err(io(dir))
-        })?;
-        replacements.iter().try_for_each(|(_, key, value)| rows.push(key, value, dir)).map_err(io(dir))?;
-        families.push((number, rows));
-    }
-    Ok(Part { dir: name.to_owned(), files, rows: families })
+    let read = |(number, family)| Ok((number, read_family(dir, db, family, edits)?));
+    let read_all =
+        |families: Vec<(u8, Family)>| families.into_iter().map(read).collect::<Result<Vec<_>, ArchiveError>>();
+    // The replicated facts take about as long as all other rows.
+    let (claims, others) = (0_u8..).zip(Family::ALL).partition(|(_, family)| *family == Family::Claims);
+    let (claims, others) = join(|| read_all(claims), || read_all(others));
+    let mut rows = others?;
+    rows.extend(claims?);
+    rows.sort_by_key(|(number, _)| *number);
+    Ok(Part { dir: name.to_owned(), files, rows })
+}
+
+fn read_family(dir: &Path, db: &WalletDb, family: Family, edits: &Edits) -> Result<Rows, ArchiveError> {
+    let mut rows = Rows::default();
+    let replacements = Vec::from_iter(edits.rows.iter().filter(|(other, ..)| *other == family));
+    let skipped = edits.skipped.filter(|(other, _)| *other == family).map(|(_, prefix)| prefix);
+    db.visit_except(family, skipped, |key, value| {
+        if (edits.is_omitted)(family, key) || replacements.iter().any(|(_, replaced, _)| replaced == key) {
+            return Ok(());
+        }
+        rows.push(key, value, dir).map_err(io(dir))
+    })?;
+    replacements.iter().try_for_each(|(_, key, value)| rows.push(key, value, dir)).map_err(io(dir))?;
+    Ok(rows)
+}
+
+/// Runs `first` on a thread of its own, beside `second`. The caller may hold locks, so this does not wait for a shared pool.
+fn join<A: Send, B>(first: impl FnOnce() -> A + Send, second: impl FnOnce() -> B) -> (A, B) {
+    std::thread::scope(|scope| {
+        let first = scope.spawn(first);
+        let second = second();
+        (first.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)), second)
+    })
 }
 
 /// The id in a checkpoint; `None` for any other file. Reads only the start of the file.
@@ -346,7 +367,7 @@ mod tests {
 
     fn encode(parts: Vec<Part>) -> std::io::Result<Vec<u8>> {
         let file = tempfile::NamedTempFile::new()?;
-        file::encode(&parts, file.as_file())?;
+        file::encode(&parts, file.as_file(), file.path())?;
         fs::read(&file)
     }
 
@@ -394,7 +415,7 @@ mod tests {
         let mut rows = Rows::default();
         (0..4_200_u16).for_each(|key| rows.push(&key.to_be_bytes(), &value, &std::env::temp_dir()).unwrap());
         let file = tempfile::NamedTempFile::new().unwrap();
-        file::encode(&[Part { rows: vec![(5, rows)], ..part("") }], file.as_file()).unwrap();
+        file::encode(&[Part { rows: vec![(5, rows)], ..part("") }], file.as_file(), file.path()).unwrap();
         let parts = read_parts(file.path(), Unpack::Restore).unwrap();
         assert_eq!(parts[0].rows[0].1.iter().filter(|row| row.as_ref().unwrap().1 == value).count(), 4_200);
     }

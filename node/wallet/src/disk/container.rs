@@ -189,7 +189,7 @@ impl Location {
             own.set_checkpoint_id(fs::read(&id_file).map_err(archive::io(&id_file))?);
         }
         let part = self.part();
-        let written = durable::write_with(&part, |file| archive::encode(&parts, file))
+        let written = durable::write_with(&part, |file| archive::encode(&parts, file, &part))
             .and_then(|()| durable::rename(&part, &self.file));
         if written.is_err() {
             let _ = fs::remove_file(&part);
@@ -347,7 +347,7 @@ impl Location {
             .map(|(name, dir, db)| archive::read_part(dir, name, db, &archive::Edits::NONE))
             .collect::<Result<Vec<_>, _>>()?;
         let part = self.part();
-        durable::write_with(&part, |file| archive::encode(&parts, file)).map_err(io(&part))?;
+        durable::write_with(&part, |file| archive::encode(&parts, file, &part)).map_err(io(&part))?;
         if self.has_other_file() {
             self.set_aside(std::slice::from_ref(&self.file), "a file was put there while the wallet was loaded")?;
         }

@@ -266,3 +266,15 @@ fn parties_of_the_librarys_key_generation_sign_with_this_pair_state_in_the_same_
     let public_key = PublicKey::from_slice(&parties[0].pk.to_bytes()).unwrap();
     SECP256K1.verify_ecdsa(&Message::from_digest([7; 32]), &sign(&parties, [7; 32]), &public_key).unwrap();
 }
+
+#[test]
+fn the_gadget_is_the_librarys_tagged_hash_of_each_index() {
+    use dkls23_secp256k1::utilities::hashes::tagged_hash_as_scalar;
+    let pair =
+        Pair { ceremony: [5; 32], me: party(1), peer: party(2), seeds: Seeds { zero: [6; 32], gadget: [7; 32] } };
+    let element = |index: u16| {
+        let parts: [&[u8]; 4] = [&pair.session("gadget"), &[2], &[7; 32], &index.to_be_bytes()];
+        tagged_hash_as_scalar::<Secp256k1>(b"keyless/pair-setup/gadget/v1", &parts)
+    };
+    assert_eq!(pair.gadget(party(2), &pair.seeds), Vec::from_iter((0..BATCH_SIZE).map(element)));
+}

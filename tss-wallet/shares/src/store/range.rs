@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use rocksdb::{Direction, IteratorMode, PrefixRange, ReadOptions};
+use rocksdb::{Direction, IterateBounds, IteratorMode, PrefixRange, ReadOptions};
 
 use super::{Family, StoreError, WalletDb};
 use crate::storage::{KeyOrder, Reader, Rows, StorageError, Table};
@@ -29,6 +29,19 @@ impl WalletDb {
     pub fn visit<E: From<StoreError>>(
         &self,
         family: Family,
+        visit: impl FnMut(&[u8], &[u8]) -> Result<(), E>,
+    ) -> Result<(), E> {
+        self.visit_except(family, None, visit)
+    }
+
+    /// Like [`Self::visit`], without reading the rows whose keys start with `skipped_prefix`.
+    ///
+    /// # Errors
+    /// As for [`Self::visit`].
+    pub fn visit_except<E: From<StoreError>>(
+        &self,
+        family: Family,
+        skipped_prefix: Option<&[u8]>,
         mut visit: impl FnMut(&[u8], &[u8]) -> Result<(), E>,
     ) -> Result<(), E> {
         let mut uncached = ReadOptions::default();
@@ -37,6 +50,11 @@ impl WalletDb {
             let mut cursor = handle.db.raw_iterator_cf_opt(handle.family(family)?, uncached);
             cursor.seek_to_first();
             while let Some((key, value)) = cursor.item() {
+                if let Some(prefix) = skipped_prefix.filter(|prefix| key.starts_with(prefix)) {
+                    let (_, Some(end)) = PrefixRange(prefix).into_bounds() else { break };
+                    cursor.seek(end);
+                    continue;
+                }
                 if let Err(error) = visit(key, value) {
                     return Ok(Err(error));
                 }

@@ -172,3 +172,27 @@ fn table_files_keep_the_format_that_releases_write() {
     // The footer ends with the version and the magic number of block-based tables.
     assert_eq!(table.last_chunk(), Some(b"\x07\0\0\0\xf7\xcf\xf4\x85\xb7\x41\xe2\x88"));
 }
+
+#[test]
+fn a_visit_skips_exactly_the_rows_with_a_prefix() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = WalletDb::open(dir.path()).unwrap();
+    let keys: [&[u8]; 6] = [b"a", b"a/", b"a/\xff", b"a0", b"\xff", b"\xff\xff"];
+    let mut batch = Batch::new();
+    for key in keys {
+        batch.put(Family::Claims, key, []);
+    }
+    db.write(&batch, Sync::No).unwrap();
+    let visited = |prefix: &[u8]| {
+        let mut found = Vec::new();
+        let note = |key: &[u8], _: &[u8]| {
+            found.push(keys.iter().position(|known| *known == key).unwrap());
+            Ok::<_, StoreError>(())
+        };
+        db.visit_except(Family::Claims, Some(prefix), note).unwrap();
+        found
+    };
+    assert_eq!(visited(b"a/"), [0, 3, 4, 5]);
+    assert_eq!(visited(b"\xff"), [0, 1, 2, 3]);
+    assert_eq!(visited(b"b"), [0, 1, 2, 3, 4, 5]);
+}

@@ -2,11 +2,12 @@
 
 use bitcoin::hashes::{Hash, HashEngine, sha256};
 use serde::{Deserialize, Serialize};
-use tss_wallet::{Family, MemberId, WalletDb};
+use tss_wallet::store::{Batch, Sync};
+use tss_wallet::{Family, MemberId, WalletDb, WalletId};
 
 use crate::error::facts::FactError;
 use crate::error::state::UnreadableRow;
-use crate::schema::keys::{FACT_PREFIX, LOG_HEAD_PREFIX, LOG_INDEX_PREFIX};
+use crate::schema::keys::{FACT_PREFIX, LOG_HEAD_PREFIX, LOG_INDEX_OMITTED, LOG_INDEX_PREFIX};
 use crate::schema::rows;
 use crate::share::facts::set_hash::SetHash;
 use crate::wire::facts::{Fact, FactId, LogId, Position, Topic};
@@ -16,6 +17,9 @@ pub(super) const FACT: &str = "a shared record";
 
 /// What a fact's row keys add to its size in a quota, apart from the subject.
 const KEY_BYTES: usize = 128;
+
+/// The number of facts that are indexed in one write after a restore.
+const INDEXING_STEP: usize = 256;
 
 /// What facts of different authors compete for.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -102,6 +106,28 @@ pub(super) fn read_fact(
     author: &MemberId,
 ) -> Result<Option<Fact>, FactError> {
     Ok(rows::get(db, FACT, &fact_row_key(topic, subject, author))?)
+}
+
+/// Indexes all facts, if the database comes from a backup that has omitted their index.
+pub(super) fn restore_index(db: &WalletDb, wallet: &WalletId) -> Result<(), FactError> {
+    if db.get(Family::Claims, LOG_INDEX_OMITTED)?.is_none() {
+        return Ok(());
+    }
+    let mut first = FACT_PREFIX.to_vec();
+    loop {
+        let page = db.page(Family::Claims, FACT_PREFIX, &first, INDEXING_STEP)?;
+        let mut batch = Batch::new();
+        let Some((last, _)) = page.last() else {
+            return Ok(db.write(batch.delete(Family::Claims, LOG_INDEX_OMITTED), Sync::No)?);
+        };
+        for (key, value) in &page {
+            let Some(fact) = rows::or_warn(db, rows::decode::<Fact>(db, FACT, key, value)) else { continue };
+            let row_key = index_row_key(&fact.log(), &fact.position(wallet));
+            batch.put(Family::Claims, row_key, FactKey::of(&fact).to_bytes());
+        }
+        db.write(&batch, Sync::No)?;
+        first = [last.as_slice(), &[0]].concat();
+    }
 }
 
 /// Up to `count` entries of a log's index, from the row key `first` on.

@@ -174,3 +174,23 @@ fn the_queue_for_the_ledger_outlasts_a_restart_and_has_a_limit() {
     reopened.logs.lock().backlog.unapplied.end += MAX_UNAPPLIED;
     assert!(matches!(reopened.merge(&[author.write("c", None)]), Err(FactError::Backlog)));
 }
+
+#[test]
+fn the_index_that_a_backup_has_omitted_is_rebuilt_at_the_next_load() {
+    use crate::schema::keys::{LOG_INDEX_OMITTED, LOG_INDEX_PREFIX};
+    let (mut restored, other) = (Member::new(1), Member::new(2));
+    for number in 0..600 {
+        restored.write(&(number % 500).to_string(), Some("own"));
+    }
+    restored.store.merge(&[other.write("7", None)]).unwrap();
+    let db = Arc::clone(&restored.store.db);
+    let whole = db.rows(Family::Claims).unwrap();
+    let mut omission = Batch::new();
+    for key in db.keys_with_prefix(Family::Claims, LOG_INDEX_PREFIX).unwrap() {
+        omission.delete(Family::Claims, key);
+    }
+    db.write(omission.put(Family::Claims, LOG_INDEX_OMITTED, []), Sync::No).unwrap();
+    restored.store = FactStore::open(&db, WALLET).unwrap();
+    assert!(db.rows(Family::Claims).unwrap() == whole);
+    assert_eq!(Member::new(3).pull(&restored), 501);
+}

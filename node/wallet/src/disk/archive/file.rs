@@ -6,30 +6,37 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
 
-use bitcoin::hashes::{Hash, HashEngine, sha256};
+use ring::digest::{Context, Digest, SHA256, SHA256_OUTPUT_LEN};
 use tss_wallet::Family;
 use tss_wallet::store::{FALLBACK_KEY, check_row_format};
 
 use super::rows::{BUFFER_BYTES, Rows, read_array, read_bytes, read_number, write_bytes, write_number};
-use super::{ArchiveError, FORMAT, Part};
+use super::{ArchiveError, FORMAT, Part, join};
 
 const TAG_BYTES: usize = 8;
-const HEADER_BYTES: usize = TAG_BYTES + sha256::Hash::LEN;
+const HEADER_BYTES: usize = TAG_BYTES + SHA256_OUTPUT_LEN;
+/// A larger file is synced while its checksum is computed. The caller's sync then has only the header left.
+const EARLY_SYNC_BYTES: u64 = 1 << 20;
 
-struct Hashing<W> {
-    out: W,
-    engine: sha256::HashEngine,
+/// SHA-256 by `ring`, which is twice as fast as the `bitcoin` crate's on a CPU without SHA instructions.
+struct Checksum(Context);
+
+impl Checksum {
+    fn of(write: impl FnOnce(&mut BufWriter<Self>) -> io::Result<()>) -> io::Result<Digest> {
+        let mut out = BufWriter::with_capacity(BUFFER_BYTES, Self(Context::new(&SHA256)));
+        write(&mut out)?;
+        Ok(out.into_inner()?.0.finish())
+    }
 }
 
-impl<W: Write> Write for Hashing<W> {
+impl Write for Checksum {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let count = self.out.write(bytes)?;
-        self.engine.input(&bytes[..count]);
-        Ok(count)
+        self.0.update(bytes);
+        Ok(bytes.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        self.out.flush()
+        Ok(())
     }
 }
 
@@ -49,26 +56,36 @@ fn version(parts: &[Part]) -> io::Result<u32> {
     Ok(1)
 }
 
-/// Writes a backup into an empty file.
-pub(crate) fn encode(parts: &[Part], mut file: &File) -> io::Result<()> {
-    file.write_all(&[FORMAT.tag_of(version(parts)?).as_bytes(), &[0; sha256::Hash::LEN]].concat())?;
-    let mut out = BufWriter::with_capacity(BUFFER_BYTES, Hashing { out: file, engine: sha256::Hash::engine() });
-    write_number(&mut out, parts.len() as u64)?;
+/// Writes a backup into an empty file that will be at `path`. The caller syncs it.
+pub(crate) fn encode(parts: &[Part], file: &File, path: &Path) -> io::Result<()> {
+    let write = || {
+        let mut out = BufWriter::with_capacity(BUFFER_BYTES, file);
+        out.write_all(&[FORMAT.tag_of(version(parts)?).as_bytes(), &[0; SHA256_OUTPUT_LEN]].concat())?;
+        write_body(parts, &mut out)?;
+        out.flush()?;
+        if out.stream_position()? > EARLY_SYNC_BYTES { keyless_durable::sync_contents(file, path) } else { Ok(()) }
+    };
+    let (checksum, written) = join(|| Checksum::of(|out| write_body(parts, out)), write);
+    written?;
+    file.write_all_at(checksum?.as_ref(), TAG_BYTES as u64)
+}
+
+fn write_body(parts: &[Part], out: &mut impl Write) -> io::Result<()> {
+    write_number(out, parts.len() as u64)?;
     for part in parts {
-        write_bytes(&mut out, part.dir.as_bytes())?;
-        write_number(&mut out, part.files.len() as u64)?;
+        write_bytes(out, part.dir.as_bytes())?;
+        write_number(out, part.files.len() as u64)?;
         for (name, contents) in &part.files {
-            write_bytes(&mut out, name.as_bytes())?;
-            write_bytes(&mut out, contents)?;
+            write_bytes(out, name.as_bytes())?;
+            write_bytes(out, contents)?;
         }
-        write_number(&mut out, part.rows.len() as u64)?;
+        write_number(out, part.rows.len() as u64)?;
         for (number, rows) in &part.rows {
             out.write_all(&[*number])?;
-            rows.write(&mut out)?;
+            rows.write(out)?;
         }
     }
-    let checksum = sha256::Hash::from_engine(out.into_inner()?.engine);
-    file.write_all_at(checksum.as_byte_array(), TAG_BYTES as u64)
+    Ok(())
 }
 
 /// A backup file that is being read.
@@ -100,11 +117,9 @@ impl<'a> Reader<'a> {
     }
 
     fn verify(&mut self) -> Result<(), ArchiveError> {
-        let mut hashing = Hashing { out: io::sink(), engine: sha256::Hash::engine() };
-        io::copy(&mut self.body, &mut hashing).map_err(super::io(self.path))?;
+        let checksum = Checksum::of(|out| io::copy(&mut self.body, out).map(drop)).map_err(super::io(self.path))?;
         self.body.seek(SeekFrom::Start(HEADER_BYTES as u64)).map_err(super::io(self.path))?;
-        let is_whole = sha256::Hash::from_engine(hashing.engine).to_byte_array() == self.checksum;
-        if is_whole { Ok(()) } else { Err(ArchiveError::Changed) }
+        if checksum.as_ref() == self.checksum { Ok(()) } else { Err(ArchiveError::Changed) }
     }
 }
 

@@ -85,7 +85,10 @@ impl Rows {
 
     pub fn write(&self, out: &mut impl Write) -> io::Result<()> {
         write_number(out, self.count)?;
-        io::copy(&mut self.encoded(), out).map(drop)
+        if let Some(stored) = &self.stored {
+            io::copy(&mut stored.clone(), out)?;
+        }
+        out.write_all(&self.rest)
     }
 
     /// Each key and value.

@@ -77,7 +77,8 @@ impl ShareStore {
             self.db.scrub(Family::Share)?;
             let mut batch = Batch::new();
             batch.delete(Family::Share, DUE_KEY);
-            self.db.write(&batch, Sync::Yes)?;
+            // Not flushed, unlike other changes to this family: a mark that comes back costs only another rewrite.
+            self.db.connection.write(&batch, Sync::Yes)?;
         }
         Ok(())
     }
