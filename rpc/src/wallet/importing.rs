@@ -121,6 +121,13 @@ impl Answers {
             let row = &mut self.rows[position];
             match outcome {
                 Ok(done) => row.warnings.extend((done == Imports::NotActive).then(|| NOT_ACTIVE.to_owned())),
+                // Core quotes the descriptor as it was given. A cause marks the quorum's answers, of which a wait for approval
+                // is the usual one, so those must not put private keys into a client's logs.
+                Err(error) if error.cause().is_some() => {
+                    let branches = scripts.engine().inspect(&text).unwrap_or_default();
+                    let public = Vec::from_iter(branches.into_iter().map(|branch| branch.normalized));
+                    row.error = Some(not_added(&public.join("', '"), &error));
+                }
                 Err(error) => row.error = Some(not_added(&text, &error)),
             }
         }

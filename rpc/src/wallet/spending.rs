@@ -1,7 +1,7 @@
 //! Payments: sendtoaddress, sendmany, send, and fundrawtransaction.
 
+use bitcoin::Transaction;
 use bitcoin::consensus::encode::serialize_hex;
-use bitcoin::{OutPoint, Transaction};
 
 use crate::args::{self, Args};
 use crate::backend::Ctx;
@@ -11,7 +11,7 @@ use crate::json::Value;
 use crate::table::RpcResult;
 
 use super::backend::{
-    ChosenInput, FeeChoice, Ledger, PsbtOptions, Recipient, Result, SendNote, Sent, SpendRequest, WalletHandle,
+    ChosenInput, FeeChoice, PsbtOptions, Recipient, Result, SendNote, Sent, SpendRequest, WalletHandle,
 };
 use super::params::{self, Forms};
 use super::{options, select};
@@ -157,8 +157,9 @@ pub(super) async fn send(ctx: Ctx, args: Args) -> RpcResult {
     options::input_weights(&mut request, options.member("inputs"), &options)?;
     wallet.synced().await?;
     options::apply(wallet.as_ref(), &mut request, &options, network, false)?;
-    let own =
-        select::query(wallet.as_ref(), |ledger| request.inputs.iter().all(|input| is_own(ledger, input.outpoint)))?;
+    let own = select::query(wallet.as_ref(), |ledger| {
+        request.inputs.iter().all(|input| ledger.own_output(&input.outpoint).is_some())
+    })?;
     let delivery = Delivery::of(&options)?;
     if own && delivery.is_at_once(wallet.as_ref()) {
         let note = SendNote { idempotency_key: params::idempotency_key(args.opt_str(6)?)?, ..SendNote::default() };
@@ -193,13 +194,6 @@ impl Delivery {
         let can_sign = signs_alone && wallet.settings().private_keys_enabled && select::ensure_unlocked(wallet).is_ok();
         self == Self::Send && can_sign
     }
-}
-
-/// Whether a coin is the wallet's.
-fn is_own(ledger: &dyn Ledger, outpoint: OutPoint) -> bool {
-    let vout = usize::try_from(outpoint.vout).unwrap_or(usize::MAX);
-    let found = ledger.transaction(&outpoint.txid, false);
-    found.and_then(|found| found.tx.output.get(vout).cloned()).is_some_and(|coin| ledger.is_mine(&coin.script_pubkey))
 }
 
 /// `send` reports a failure to fund as −4, not −6.

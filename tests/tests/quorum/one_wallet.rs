@@ -121,3 +121,18 @@ fn an_approver_sees_who_named_the_recipient() {
     approver.call("setlabel", json!([STRANGER, "Baker"]));
     assert_eq!(label()["author"], json!(quorum.peer_ids[1]));
 }
+
+#[test]
+fn an_import_that_the_quorum_cannot_make_does_not_repeat_the_private_key() {
+    let mut quorum = started();
+    create(&quorum);
+    quorum.members[2].stop();
+    let wallet = quorum.wallet(0, "w");
+    let private = format!("wpkh({KEY}/0/*)");
+    let info = wallet.call("getdescriptorinfo", json!([private]));
+    let desc = format!("{private}#{}", info["checksum"].as_str().expect("a checksum"));
+    let answers = wallet.call("importdescriptors", json!([[{"desc": desc, "timestamp": "now", "range": 5}]]));
+    let message = answers[0]["error"]["message"].as_str().expect("the import needs every member");
+    assert!(message.contains(info["descriptor"].as_str().expect("the public descriptor")), "{message}");
+    assert!(!answers.to_string().contains(KEY), "{answers}");
+}

@@ -45,7 +45,7 @@ pub(super) fn held_up(Keys { quorum, share_state }: &Keys, members: &Members) ->
     } else {
         let is_scheduled = quorum.core().membership().refresh_interval.is_some();
         let what = if is_scheduled { "Scheduled refreshes and key imports" } else { "Key imports" };
-        format!("{what} wait for {waited_for}. Any other change of shares now would leave them without a share.")
+        format!("{what} wait for {waited_for}. Any other change of shares now would give {waited_for} no share.")
     };
     Some(HealthReason::new("held_up", message, away.iter().map(peer_name).collect()))
 }

@@ -150,15 +150,7 @@ impl Importer {
     /// Makes another attempt at an import that waits for approval, and scans the chain for it. Returns warnings.
     pub(crate) async fn continue_import(&self, sealed: &[u8]) -> Result<Vec<String>, QuorumError> {
         let requests = sealed::open(&self.quorum.keys().ok_or(QuorumError::Stopped)?, sealed)?;
-        let imported = async {
-            let _importing = self.importing.lock().await;
-            self.deal_together(&requests, OnWait::Fail).await.map_err(|undealt| undealt.error)?;
-            for request in &requests {
-                self.import_one(request, OnWait::Fail).await?;
-            }
-            Ok(())
-        };
-        imported.await.map_err(|error| match error {
+        let mut warnings = self.import_approved(&requests).await.map_err(|error| match error {
             ImportError::Dealing(error) => error,
             other => QuorumError::InvalidImport(other.to_string()),
         })?;
@@ -168,7 +160,28 @@ impl Importer {
         if self.ledger.is_closed() {
             return Err(QuorumError::Stopped);
         }
-        Ok(Vec::from_iter(warning::of(&self.ledger.lock())))
+        warnings.extend(warning::of(&self.ledger.lock()));
+        Ok(warnings)
+    }
+
+    /// Imports the requests of a stored call. As in the call itself, one that the ledger refuses does not stop the others.
+    /// Returns a warning for each of those, and fails if it refuses all.
+    async fn import_approved(&self, requests: &[DescriptorRequest]) -> Result<Vec<String>, ImportError> {
+        let _importing = self.importing.lock().await;
+        self.deal_together(requests, OnWait::Fail).await.map_err(|undealt| undealt.error)?;
+        let mut warnings = Vec::new();
+        for request in requests {
+            match self.import_one(request, OnWait::Fail).await {
+                Ok(_) => {}
+                Err(ImportError::Refused(refusal)) if warnings.len() + 1 < requests.len() => {
+                    let branches = self.engine.inspect(&request.desc)?;
+                    let public = Vec::from_iter(branches.into_iter().map(|branch| branch.normalized));
+                    warnings.push(format!("The request for '{}' was skipped: {refusal}", public.join("', '")));
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(warnings)
     }
 
     /// Imports several descriptors in one ceremony. A repeated call succeeds. Does not rescan.

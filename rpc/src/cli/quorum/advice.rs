@@ -109,7 +109,7 @@ pub fn next_steps(view: &View<'_>, command: &dyn Fn(&str) -> String) -> Vec<Stri
         steps.push(step(&format!("Answer {}", count(view.approvals, "request")), "-approve"));
     }
     if is_changing {
-        steps.push(step("Ask the other operators to run -approve, and follow the change", "-progress"));
+        steps.push(step("Follow the change, which other operators may have to -approve", "-progress"));
     } else if view.sync.is_some() {
         steps.push(step("Follow the sync", "-progress"));
     }

@@ -2,10 +2,11 @@
 
 use bitcoin::NetworkKind;
 use bitcoin::bip32::{ChainCode, ChildNumber, Fingerprint, Xpub};
-use secp256k1::{PublicKey, SECP256K1};
+use secp256k1::PublicKey;
 use serde::{Deserialize, Serialize};
 
 use super::account::KeyId;
+use super::bulk;
 
 /// A key of a wallet. Every key can sign by both ECDSA and Schnorr.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -38,7 +39,7 @@ impl ImportedKeyRef {
     pub fn public_key(&self) -> Option<PublicKey> {
         let Some(step) = self.child else { return Some(self.dealt) };
         let number = ChildNumber::from_normal_idx(step.index).ok()?;
-        Some(step.parent(self.dealt).ckd_pub(SECP256K1, number).ok()?.public_key)
+        bulk::child(&step.parent(self.dealt), number)
     }
 }
 

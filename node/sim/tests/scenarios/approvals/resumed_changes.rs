@@ -225,3 +225,34 @@ async fn the_private_descriptors_of_one_call_take_one_approval_and_one_ceremony(
     assert_eq!(epochs(&cluster).await, [1, 1, 1]);
     cluster.shutdown().await;
 }
+
+#[keyless_sim::test]
+async fn a_refused_request_of_an_approved_import_does_not_stop_the_later_ones() {
+    let chain = FakeChain::on(Network::Signet);
+    let cluster = Cluster::with_wallet_over(chain, 3, |options| options.allow_key_import = true).await;
+    let root = bitcoin::bip32::Xpriv::new_master(Network::Signet, &[1; 32]).unwrap();
+    let key = PrivateKey::new(SecretKey::from_slice(&[2; 32]).unwrap(), Network::Signet);
+    let request = |text: String| DescriptorRequest::inactive(with_checksum(text).into(), 1);
+    // Core refuses a range that lacks a part of the descriptor's current one.
+    let ranged = |end| DescriptorRequest { range: Some(0..end), ..request(format!("wpkh({root}/0/*)")) };
+    let labelled = DescriptorRequest { label: Some("after".to_owned()), ..request(format!("wpkh({key})")) };
+    let wallet = cluster.nodes[0].wallet("w");
+    wallet.synced().await.unwrap();
+    for outcome in wallet.scripts().unwrap().import_descriptors(vec![ranged(20), ranged(5), labelled]).await {
+        assert_cause!(outcome.unwrap_err(), QuorumError::Continues { .. });
+    }
+    let change = latest(&cluster.nodes[0]).session.id;
+    for node in &cluster.nodes[1..] {
+        let [request] = <[_; 1]>::try_from(requests(node)).unwrap();
+        node.wallet("w").answer_approval(&request.approval.id, None).await.unwrap();
+    }
+    listed(&cluster.nodes[1], &change, RequestState::Done).await;
+
+    let script = ScriptBuf::new_p2wpkh(&CompressedPublicKey::from_private_key(SECP256K1, &key).unwrap().wpubkey_hash());
+    let mut label = None;
+    wallet.read(&mut |ledger| label = ledger.label(&script));
+    assert_eq!(label.as_deref(), Some("after"));
+    let warnings = latest(&cluster.nodes[0]).warnings.join("\n");
+    assert!(warnings.contains("was skipped: new range must include") && !warnings.contains("tprv"), "{warnings}");
+    cluster.shutdown().await;
+}
