@@ -9,7 +9,7 @@ use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
-use super::keychain::ChainId;
+use super::keychain::{Branch, ChainId};
 use super::storage::{StorageError, Table, Write};
 
 /// The leases of one chain.
@@ -66,6 +66,16 @@ const CORRUPT: StorageError = StorageError::Corrupt { what: "address pool" };
 pub fn used_ends(rows: &[(Vec<u8>, Vec<u8>)]) -> Result<BTreeMap<ChainId, u32>, StorageError> {
     let Pool { leases } = Pool::load(rows)?;
     Ok(leases.into_iter().map(|(chain, lease)| (chain, lease.used_end)).collect())
+}
+
+/// The writes that empty the receiving chains of a stored pool. The original of a restored pool may have handed those indexes out.
+pub fn forfeit_receiving(rows: &[(Vec<u8>, Vec<u8>)]) -> Result<Vec<Write>, StorageError> {
+    let mut pool = Pool::load(rows)?;
+    let chains = Vec::from_iter(pool.leases.keys().copied().filter(|chain| chain.branch == Branch::External));
+    for chain in &chains {
+        pool.leases.entry(*chain).or_default().free.clear();
+    }
+    chains.into_iter().map(|chain| pool.row(chain)).collect()
 }
 
 impl Pool {

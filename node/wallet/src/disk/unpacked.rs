@@ -23,7 +23,10 @@ pub enum UnpackedError {
     Locked,
     #[error("it does not open with this passphrase")]
     WrongPassphrase,
-    #[error("a passphrase was given, but the backup is not encrypted: anyone who has the file can act as this member")]
+    #[error(
+        "a passphrase was given, but the backup is not encrypted: anyone who has the file can act as this member. Repeat the \
+         call without a passphrase"
+    )]
     NotSealed,
     #[error("its share does not belong to the member that it names")]
     OtherMember,

@@ -31,13 +31,15 @@ use keyless_durable as durable;
 use keyless_p2p::cosigners::PeerId;
 use keyless_rpc::wallet::backend::{Loaded as LoadOutcome, RestoreWallet};
 use tss_wallet::store::LET_GO;
-use tss_wallet::{MemberId, WalletId};
+use tss_wallet::wallet::pool;
+use tss_wallet::wallet::storage::{Durability, Storage, StorageError, Table};
+use tss_wallet::{MemberId, WalletDb, WalletId};
 
 use crate::backup::last_backup::BackupStamp;
 use crate::chain_view::ChainView;
 use crate::core_wallet::Format;
 use crate::disk::UNVERIFIED;
-use crate::disk::archive::{self, Unpack};
+use crate::disk::archive::{self, ArchiveError, Unpack};
 use crate::disk::container::Location;
 use crate::disk::names;
 use crate::disk::unpacked::{UnpackedError, UnpackedShare, with_unpacked};
@@ -217,6 +219,7 @@ impl Restorer<'_> {
             check_shared_name(&request.name)?;
         }
         check_passphrase(dir, &share, request)?;
+        forfeit_addresses(&share.db).map_err(|error| unusable(dir, ArchiveError::from(error)))?;
         let (wallet, is_own) = (share.keys.wallet, share.member.0 == self.member.identity().public_key());
         let mut loaded = if is_own && (self.member.core().is_some() || !self.member.has_new_identity()) {
             self.restore_own(dir, share, reservation, request).await?
@@ -475,6 +478,12 @@ impl Restorer<'_> {
 fn check_passphrase(dir: &Path, share: &UnpackedShare, request: &RestoreWallet) -> Result<(), RestoreError> {
     let Some(passphrase) = request.passphrase.as_deref() else { return Ok(()) };
     share.prove(Some(passphrase)).map(drop).map_err(|error| unseal_error(dir, &share.member, error))
+}
+
+/// A member may have given the addresses in its backup's pool to payers. It leases new ones, which the quorum knows to be unused.
+fn forfeit_addresses(db: &Arc<WalletDb>) -> Result<(), StorageError> {
+    let writes = pool::forfeit_receiving(&Storage::rows(db, Table::Pool)?)?;
+    Storage::write(db, &writes, Durability::Promise)
 }
 
 /// Classifies a failure to unseal a backup's identity.

@@ -98,6 +98,29 @@ async fn backup_alone_restores_a_member_on_a_new_machine() {
     cluster.shutdown().await;
 }
 
+#[keyless_sim::test]
+async fn a_restored_member_hands_out_no_address_that_it_gave_away_after_the_backup() {
+    let mut cluster = Cluster::with_wallet(3).await;
+    let kept = tempfile::tempdir().unwrap();
+    let addresses = async |node: &Node, label| {
+        let mut addresses = BTreeSet::new();
+        for kind in AddressType::ALL.repeat(3) {
+            addresses.insert(node.wallet("w").new_address(label, kind).await.unwrap());
+        }
+        addresses
+    };
+    cluster.nodes[0].wallet("w").keypool_refill(None).await.unwrap();
+    let file = back_up(&cluster, kept.path(), "w").await[0].clone();
+    let given = addresses(&cluster.nodes[0], "first customer").await;
+    let lost = destroy(cluster.nodes.remove(0), &cluster.hub).await;
+
+    let node = new_machine(&cluster, &lost).await;
+    restore(&node, &file, false).await.unwrap();
+    assert!(addresses(&node, "second customer").await.is_disjoint(&given));
+    cluster.nodes.push(node);
+    cluster.shutdown().await;
+}
+
 /// A new machine in initial block download has not reached the backup's block yet, and may keep only recent blocks.
 #[keyless_sim::test]
 async fn restore_refuses_a_foreign_chain_but_accepts_a_syncing_one() {
