@@ -38,7 +38,7 @@ pub use health::{Health, HealthReason, HealthState, MemberState};
 pub use members::{DecodedSetupCode, MemberLabel, SetupRequest, SetupState};
 pub use payments::{ApprovalContext, EarlierAnswer, PaymentOutcome, PaymentRecord, PaymentVersion};
 #[doc(hidden)]
-pub use query::{NodeQuery, Pending, WalletQuery};
+pub use query::{Asked, NodeQuery, Pending, WalletQuery};
 pub(crate) use query::{ask, ask_node};
 pub use records::{
     BackupStatus, Balances, BlockRef, BookEntries, BookEntry, CoinState, DescriptorView, InBlock, KeyView, Ledger,
@@ -504,7 +504,7 @@ pub trait WalletHandle: Guarded {
     async fn synced(&self) -> Result<()>;
     /// Answers the queries that the wallet knows. All new work goes through here, and these traits gain no more methods.
     #[doc(hidden)]
-    async fn answer(&self, _query: WalletQuery) {}
+    async fn answer(&self, _asked: &mut Asked) {}
     /// Reads the ledger under its lock: short work only, and no `await`.
     fn read(&self, f: &mut dyn FnMut(&dyn Ledger));
 

@@ -10,11 +10,10 @@ use bitcoin::{Address, Amount, BlockHash, OutPoint, Psbt, Script, ScriptBuf, Tra
 use keyless_rpc::caller::{self, Reply};
 use keyless_rpc::error::{Reason, RpcError};
 use keyless_rpc::wallet::backend::{
-    Ancestry, BackupStatus, BumpRequest, Bumped, Encryption, FallbackExport, FallbackInfo, FeeChoice, FeeRate,
+    Ancestry, Asked, BackupStatus, BumpRequest, Bumped, Encryption, FallbackExport, FallbackInfo, FeeChoice, FeeRate,
     FeeReason, Funded, Health, Import, Imports, Ledger, PaperStatus, PrevOut, ProcessedPsbt, PsbtOptions, QuorumInfo,
     QuorumStatus, Redealt, ReplacementRequest, Rescanned, Result, Reviewed, Scanning, ScriptWallet, SendNote, Sent,
-    SharedWallet, SighashType, SignedTransaction, SigningSession, SpendRequest, WalletHandle, WalletQuery,
-    WalletSettings, Warning,
+    SharedWallet, SighashType, SignedTransaction, SigningSession, SpendRequest, WalletHandle, WalletSettings, Warning,
 };
 use tss_wallet::wallet::keychain::AddressType;
 use tss_wallet::wallet::spend::fees::FeeRate as Rate;
@@ -495,8 +494,10 @@ impl WalletHandle for Handle {
         Reason::named(&self.wallet.payments.failure(session)?.reason?)
     }
 
-    async fn answer(&self, query: WalletQuery) {
-        queries::answer(&self.wallet, &self.node, query).await;
+    async fn answer(&self, asked: &mut Asked) {
+        if let Some(query) = asked.take() {
+            queries::answer(&self.wallet, &self.node, query).await;
+        }
     }
 
     fn open_sessions(&self) -> Vec<SigningSession> {

@@ -3,6 +3,8 @@
 //! A handler asks with a [`Query`] of `keyless-api`. The node matches on the enums here, so a query that it does not answer does
 //! not compile. They are no interface for other programs.
 
+use std::any::Any;
+
 use keyless_api::{Query, all_wallets, approvals, books, payments, quorum, scans, shares};
 use tokio::sync::oneshot;
 
@@ -26,12 +28,54 @@ impl<Q: Query> Pending<Q> {
     }
 }
 
+/// The argument of [`WalletHandle::answer`].
+#[doc(hidden)]
+pub struct Asked(Option<WalletQuery>);
+
+impl Asked {
+    /// The query, unless it has been taken or answered.
+    pub fn take(&mut self) -> Option<WalletQuery> {
+        self.0.take()
+    }
+
+    /// Answers the query, if it is of this type. For backends that were written for 0.4.0.
+    pub async fn on<Q: Query, F>(&mut self, answer: impl FnOnce(Q) -> F)
+    where
+        F: Future<Output = Result<Q::Reply, Explained>>,
+    {
+        let query = self.0.take_if(|query| query.as_any().is::<Pending<Q>>());
+        if let Some(pending) = query.and_then(|query| query.into_any().downcast::<Pending<Q>>().ok()) {
+            pending.answer(answer).await;
+        }
+    }
+}
+
+/// The [`Pending`] inside a variant, for [`Asked::on`].
+trait AnyQuery {
+    fn as_any(&self) -> &dyn Any;
+    fn into_any(self) -> Box<dyn Any + Send>;
+}
+
 macro_rules! queries {
     ($(#[$doc:meta])* $name:ident { $($module:ident::$query:ident,)* }) => {
         $(#[$doc])*
         #[doc(hidden)]
         pub enum $name {
             $($query(Pending<$module::$query>),)*
+        }
+
+        impl AnyQuery for $name {
+            fn as_any(&self) -> &dyn Any {
+                match self {
+                    $(Self::$query(pending) => pending,)*
+                }
+            }
+
+            fn into_any(self) -> Box<dyn Any + Send> {
+                match self {
+                    $(Self::$query(pending) => Box::new(pending),)*
+                }
+            }
         }
 
         $(impl From<Pending<$module::$query>> for $name {
@@ -88,7 +132,7 @@ where
     WalletQuery: From<Pending<Q>>,
 {
     let (reply, mut replied) = oneshot::channel();
-    wallet.answer(Pending { query, reply }.into()).await;
+    wallet.answer(&mut Asked(Some(Pending { query, reply }.into()))).await;
     replied.try_recv().unwrap_or_else(|_| unsupported())
 }
 
@@ -99,4 +143,20 @@ where
     let (reply, mut replied) = oneshot::channel();
     node.answer(Pending { query, reply }.into()).await;
     replied.try_recv().unwrap_or_else(|_| unsupported())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_released_backend_answers_only_the_query_of_its_type() {
+        let (reply, mut replied) = oneshot::channel();
+        let mut asked = Asked(Some(Pending { query: approvals::NoteShown("3fa9".to_owned()), reply }.into()));
+        asked.on(async |_: approvals::ObstacleOf| Ok(None)).await;
+        assert!(matches!(replied.try_recv(), Err(oneshot::error::TryRecvError::Empty)));
+        asked.on(async |_: approvals::NoteShown| Ok(())).await;
+        assert!(matches!(replied.try_recv(), Ok(Ok(()))));
+        assert!(asked.take().is_none());
+    }
 }
