@@ -56,6 +56,22 @@ fn shared_place(reports: &[Report], is_payment: bool) -> Option<Place> {
     places.map(|place| if is_payment { place } else { Place { role: Role::Observer, ..place } }).min()
 }
 
+/// The place that this member publishes, if its own sighting improves on the shared place.
+fn place_to_claim(own: Place, shared: Option<Place>) -> Option<Place> {
+    let Some(shared) = shared.filter(|shared| shared.role <= own.role) else { return Some(own) };
+    if shared.role < own.role || own.order >= shared.order || own.time_received >= shared.time_received {
+        return None;
+    }
+    // A record from Bitcoin Core's wallet has no height in its place. Another member's rescan may have reported it first.
+    if height_of(own.order) == 0 {
+        return Some(own);
+    }
+    // The first report came after a block that this member's sighting preceded, and the rebroadcast goes by the time. The order
+    // stays, because it tells a replacement from its original, and this member's chain may only have been behind.
+    let saw_first = own.role == Role::Observer && height_of(own.order) < height_of(shared.order);
+    saw_first.then_some(Place { order: shared.order, ..own })
+}
+
 /// Publishes a transaction of the ledger, unless the facts already tell the others all that they need. Then gives it the place
 /// and the notes that the facts say.
 pub(super) fn publish(step: &mut Step<'_>, txid: Txid, origin: Origin) -> Result<()> {
@@ -68,10 +84,7 @@ pub(super) fn publish(step: &mut Step<'_>, txid: Txid, origin: Origin) -> Result
 
     let role = if origin == Origin::User && is_payment { Role::Payer } else { Role::Observer };
     let Sighting { order, time_received, time_smart } = Sighting::of(record);
-    // A record from Bitcoin Core's wallet has no height in its place. Another member's rescan may have reported it first.
-    let predates = |place: Place| height_of(order) == 0 && order < place.order && time_received < place.time_received;
-    let comes_first = place.is_none_or(|place| role < place.role || (role == place.role && predates(place)));
-    let claim = comes_first.then_some(Place { role, order, time_received, time_smart });
+    let claim = place_to_claim(Place { role, order, time_received, time_smart }, place);
     let is_unconfirmed = !record.is_confirmed();
     // After a reorganization all reports may say "confirmed", and no member adopts such a transaction without a proof.
     let is_adoptable = if is_self_evident {

@@ -399,3 +399,34 @@ async fn payment_is_sent_if_its_payer_stops_between_recording_and_sending() {
         scene.cluster.shutdown().await;
     }
 }
+
+/// Core rebroadcasts what it has received at least five minutes before the last block.
+#[keyless_sim::test]
+async fn a_transaction_keeps_its_time_and_its_rebroadcast_if_the_others_see_it_after_a_block() {
+    let scene = Scene::new().await;
+    // The members report what they see in the order of the roster, so each takes a turn.
+    for (first, chain) in scene.chains.iter().enumerate() {
+        let draft = scene.call("walletcreatefundedpsbt", json!([[], [{"data": "00"}]])).await;
+        let signed = scene.call("walletprocesspsbt", json!([draft["psbt"]])).await;
+        let tx: Transaction = deserialize_hex(signed["hex"].as_str().unwrap()).unwrap();
+        let txid = tx.compute_txid();
+        let received = chain.now();
+        chain.set_relaying(false);
+        chain.send_raw(&tx).unwrap();
+        scene.cluster.nodes[first].wallet("w").synced().await.unwrap();
+        chain.jump_clock(Duration::from_secs(6 * 60));
+        chain.mine_only(&[]);
+        scene.chains[(first + 1) % scene.chains.len()].send_raw(&tx).unwrap();
+        chain.set_relaying(true);
+
+        scene.expire().await;
+        for node in &scene.cluster.nodes {
+            assert_eq!(transaction(node, txid).unwrap().time_received, received, "first seen by member {first}");
+        }
+        chain.jump_clock(Duration::from_secs(36 * 60 * 60));
+        assert_eq!(scene.submitted().await, BTreeSet::from([txid]));
+        chain.mine_only(&[tx]);
+        pause().await;
+    }
+    scene.cluster.shutdown().await;
+}
