@@ -66,8 +66,8 @@ fn place_to_claim(own: Place, shared: Option<Place>) -> Option<Place> {
     if height_of(own.order) == 0 {
         return Some(own);
     }
-    // The first report came after a block that this member's sighting preceded, and the rebroadcast goes by the time. The order
-    // stays, because it tells a replacement from its original, and this member's chain may only have been behind.
+    // This member saw the transaction at a lower height, so publish its earlier time: the rebroadcast depends on that time.
+    // Keep the shared order, which tells a replacement from its original, because this member's chain may have been behind.
     let saw_first = own.role == Role::Observer && height_of(own.order) < height_of(shared.order);
     saw_first.then_some(Place { order: shared.order, ..own })
 }
