@@ -215,6 +215,11 @@ fn port(args: &Args, default_port: u16) -> Result<u16, OptionError> {
     parsed.ok_or_else(|| OptionError(format!("Invalid port specified in -port: '{text}'")))
 }
 
+/// Whether `-addnode` or `-connect` names a peer.
+pub(crate) fn names_peers(args: &Args) -> bool {
+    !args.get_all("-addnode").is_empty() || matches!(outbound(args), Outbound::Only(peers) if !peers.is_empty())
+}
+
 fn outbound(args: &Args) -> Outbound {
     let connect = args.get_all("-connect");
     if connect.is_empty() && !args.is_negated("-connect") {

@@ -29,6 +29,7 @@ use keyless_rpc::wallet::backend::Wallets;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
+use crate::p2p_options;
 use miner::SharedMiner;
 use options::RegtestOptions;
 
@@ -72,7 +73,14 @@ impl Regtest {
         self.preparing.store(false, Ordering::Release);
         let mut tasks = JoinSet::new();
         if self.options.automine {
-            tasks.spawn(schedule::on_arrival(self.miner.clone(), network, mempool_added));
+            let miner = self.miner.clone();
+            let expects_peers = p2p_options::names_peers(args);
+            tasks.spawn(async move {
+                if expects_peers {
+                    schedule::catch_up(&miner, network.as_ref()).await;
+                }
+                schedule::on_arrival(miner, network, mempool_added).await;
+            });
         }
         if let Some(interval) = self.options.block_interval {
             tasks.spawn(schedule::on_timer(self.miner.clone(), interval));

@@ -15,9 +15,28 @@ use super::miner::{Miner, SharedMiner};
 /// How long a node with peers waits for another node's block before it mines a transaction that no RPC call waits for.
 /// If connected nodes all mined a relayed transaction at once, the chain would fork every time.
 const PEER_GRACE: Range<Duration> = Duration::from_millis(500)..Duration::from_millis(2_000);
+/// How long after its start a node waits for the blocks of the peers that its options name.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
+const CATCH_UP_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 pub async fn mine_mempool(miner: &SharedMiner) {
     report("-automine", miner.run(Miner::mine_mempool).await);
+}
+
+/// Waits until this node has the blocks of its first peers. Its stored mempool and its co-signers bring transactions that those
+/// blocks may hold already, and mining them again would fork the chain.
+pub async fn catch_up(miner: &SharedMiner, network: &dyn Network) {
+    let deadline = Instant::now() + CATCH_UP_TIMEOUT;
+    while Instant::now() < deadline && matches!(has_height_of_peers(miner, network).await, Ok(false)) {
+        tokio::time::sleep(CATCH_UP_POLL_INTERVAL).await;
+    }
+}
+
+async fn has_height_of_peers(miner: &SharedMiner, network: &dyn Network) -> Result<bool, RpcError> {
+    // A peer's height is negative until its handshake.
+    let announced = network.starting_heights().await?.into_values().filter_map(|height| u32::try_from(height).ok());
+    let Some(highest) = announced.max() else { return Ok(false) };
+    Ok(miner.run(|miner| miner.height()).await? >= highest)
 }
 
 /// Mines the transactions that enter the mempool.

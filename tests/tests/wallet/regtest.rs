@@ -103,6 +103,27 @@ fn automine_mines_what_a_peer_relays_and_the_timer_mines_without_transactions() 
 }
 
 #[test]
+fn a_returning_node_does_not_automine_what_its_peer_has_confirmed() {
+    let payer = started(&["-dev", "-noui", "-automine=0"]);
+    let address = format!("127.0.0.1:{}", payer.p2p_port);
+    let mut returning = started(&["-disablewallet", &format!("-addnode={address}")]);
+    until_true("both have the chain", DEADLINE, || returning.best() == payer.best());
+    let payment = signed_payment(&payer.rpc(), 10);
+    returning.call("sendrawtransaction", json!([payment]));
+    returning.stop();
+    payer.call("generateblock", json!([STRANGER, [payment]]));
+    payer.call("setnetworkactive", json!([false]));
+
+    returning.options.args.push("-automine".to_owned());
+    returning.start();
+    until_true("the mempool is loaded", DEADLINE, || returning.call("getmempoolinfo", json!([]))["loaded"] == true);
+    payer.call("setnetworkactive", json!([true]));
+    payer.call("addnode", json!([format!("127.0.0.1:{}", returning.p2p_port), "onetry"]));
+    until_true("the payment confirms", DEADLINE, || returning.height() == payer.height());
+    assert_eq!(returning.best(), payer.best());
+}
+
+#[test]
 fn the_faucet_needs_no_wallet_and_charges_none() {
     let node = started(&[]);
     let txid = node.call("faucet", json!([STRANGER]));
