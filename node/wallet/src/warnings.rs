@@ -136,11 +136,13 @@ fn loosened(member: &MemberId, Loosening { version, effective, changes }: &Loose
         seconds @ ..7_200 => format!("will loosen its signing policy in {} min", seconds.div_ceil(60)),
         seconds => format!("will loosen its signing policy in {} h", seconds.saturating_add(60) / 3_600),
     };
+    // The sentences address that member's operator, and speak of the old policy as the current one.
+    let quoted = format!("Its node described the proposal to its own operator: {changes}");
     let mut warning =
-        self_reported(WarningKind::PolicyLoosened, member, &format!("{when} (version {version}): {changes}"))
+        self_reported(WarningKind::PolicyLoosened, member, &format!("{when} (version {version}). {quoted}"))
             .advise(" If its operator did not intend that, run freezewallet.")
             // Each member numbers its own versions.
-            .stating(&peer_name(member), &format!("{when}: {}", changes.trim_end_matches('.')));
+            .stating(&peer_name(member), &format!("{when}. {}", quoted.trim_end_matches('.')));
     (warning.reason, warning.id) = (Some(changes), Some(format!("{version}-{effective}")));
     warning
 }
