@@ -111,8 +111,8 @@ natpmp=0
 
 # Relay transactions without the random delay.
 whitelist=noban,in,out@127.0.0.1
-# Stay connected when setmocktime moves the clock ahead.
-peertimeout=999999999
+# Stay connected when setmocktime moves the clock ahead, up to the latest time of a block.
+peertimeout=4294967295
 "
     );
     for Node { member, peer_id, ports } in all.iter().filter(|other| other.member.number != node.member.number) {

@@ -93,8 +93,11 @@ pub fn connected(member: &Member, others: usize) -> Result<()> {
     let cosigners = member.call(&["enumeratecosigners"])?;
     let rows = cosigners.as_array().into_iter().flatten();
     let online = rows.filter(|cosigner| cosigner["online"] == true).count();
-    let peers = member.call(&["getconnectioncount"])?.as_u64().unwrap_or_default();
-    if online >= others && peers >= others as u64 {
+    let connections = member.call(&["getpeerinfo"])?;
+    // A block is not announced to a peer that is still in its handshake.
+    let rows = connections.as_array().into_iter().flatten();
+    let peers = rows.filter(|peer| peer["bytesrecv_per_msg"]["verack"].is_number()).count();
+    if online >= others && peers >= others {
         return Ok(());
     }
     Err(format!(
