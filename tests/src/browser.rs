@@ -218,10 +218,19 @@ impl Browser {
     pub fn click(&mut self, tab: &Tab, text: &str) {
         let controls = "[...document.querySelectorAll('a, button')]";
         let control = format!("{controls}.find(control => control.textContent.startsWith({}))", json!(text));
-        // The click comes after the reply, which a navigation could otherwise cut off.
-        let click =
-            "(control => control && (window.leaving = true) && setTimeout(() => control.click()) && control.tagName)";
-        self.submissions += usize::from(self.until(tab, &format!("{click}({control})")) == "BUTTON");
+        // The click comes after the reply, which a navigation could otherwise cut off. A live update may replace the control
+        // meanwhile, and the page ignores clicks on a request for a second after the list has moved.
+        let click = "(find => {
+            const press = () => {
+                const control = find();
+                if (!control) return setTimeout(press, 100);
+                const check = event => event.defaultPrevented && control.closest('.request') && setTimeout(press, 100);
+                window.addEventListener('click', check, {once: true});
+                control.click();
+            };
+            return find() && (window.leaving = true) && setTimeout(press) && find().tagName;
+        })";
+        self.submissions += usize::from(self.until(tab, &format!("{click}(() => {control})")) == "BUTTON");
     }
 }
 

@@ -137,6 +137,7 @@ fn three_operators_set_up_receive_send_and_approve_in_a_browser() {
     browser.click(&tabs[2], "Reject");
     browser.wait_for(second, ".request", "rejected: not our invoice");
     browser.click(second, "Approve");
+    browser.wait_for(second, "main", "Nothing is waiting");
     browser.wait_for(first, "#status header", "Sent");
     let txid = browser.wait_for(first, "#status code", "");
     assert_eq!(nodes[0].call("getrawmempool", json!([])), json!([txid]));
