@@ -90,14 +90,18 @@ impl Wallet {
         let change = self.plan_change(params);
         let aim = aim(params, &change, rng)?;
         let offer = self.offer(params, aim)?;
-        let mut build = |by_script| assemble(params, &aim, &change, offer.choose(preferences, by_script, rng)?, rng);
+        let mut build = |preferences: &Preferences, by_script| {
+            assemble(params, &aim, &change, offer.choose(preferences, by_script, rng)?, rng)
+        };
         let by_script = params.avoid_partial_spends || (params.avoid_reuse && self.meta.avoid_reuse);
-        let (mut draft, mut compared) = (build(by_script)?, None);
+        let mut draft = build(preferences, by_script)?;
+        let mut compared = None;
         if let Some(max_extra) = preferences.max_grouping_fee
             && !by_script
             && draft.fee > Amount::ZERO
             && offer.has_reused_script()
-            && let Ok(grouped) = build(true)
+            && let Ok(grouped) =
+                grouped_alternative(&draft, max_extra, preferences, |preferences| build(preferences, true))
         {
             let is_grouped_chosen = grouped.fee <= draft.fee + max_extra;
             compared = Some(GroupingFees { single: draft.fee, grouped: grouped.fee, is_grouped_chosen });
@@ -130,6 +134,25 @@ impl Wallet {
         }
         Ok(())
     }
+}
+
+/// The payment with all coins of a script together, to compare with `single`.
+///
+/// The cap on ECDSA inputs applies only if that payment would win and add such inputs. Otherwise the cap would hide a large group that
+/// loses on its fee, and unrelated coins would replace a selection that wastes less.
+fn grouped_alternative(
+    single: &Draft,
+    max_extra_fee: Amount,
+    preferences: &Preferences,
+    mut build: impl FnMut(&Preferences) -> Result<Draft, SpendError>,
+) -> Result<Draft, SpendError> {
+    let ecdsa_inputs =
+        |draft: &Draft| draft.inputs.iter().filter(|input| !input.prevout.script_pubkey.is_p2tr()).count();
+    let uncapped = build(&Preferences { max_extra_ecdsa_inputs: None, ..preferences.clone() })?;
+    let needs_cap = preferences.max_extra_ecdsa_inputs.is_some()
+        && uncapped.fee <= single.fee + max_extra_fee
+        && ecdsa_inputs(&uncapped) > ecdsa_inputs(single);
+    if needs_cap { build(preferences) } else { Ok(uncapped) }
 }
 
 fn max_weight(params: &SpendParams) -> u64 {

@@ -110,6 +110,33 @@ fn a_script_is_spent_whole_if_that_costs_little_more() {
     }
 }
 
+/// One P2WPKH coin of 5 BTC, and 20 P2PKH coins of 50 BTC on one address. Returns the inputs' values in BTC.
+fn inputs_of_a_miner(max_grouping_fee: u64, cap: Option<u32>) -> Vec<u64> {
+    let (mut scene, _) = with_coins(AddressType::Legacy, &[50 * BTC; 20]);
+    let script = scene.address(AddressType::Bech32);
+    let deposit = scene.foreign(&[(script, 5 * BTC)]);
+    scene.mine(vec![deposit]);
+    scene.mine_empty(5);
+    let mut preferences = Preferences::default();
+    preferences.max_grouping_fee = Some(Amount::from_sat(max_grouping_fee));
+    preferences.max_extra_ecdsa_inputs = cap;
+    let (draft, _) = scene.wallet.create_transaction_with(&payment(BTC, 1), &preferences, &mut scene.rng).unwrap();
+    draft.inputs.iter().map(|input| input.prevout.value.to_sat() / BTC).collect()
+}
+
+#[test]
+fn the_cap_does_not_change_a_payment_with_one_input() {
+    // At 1 sat/vB, Core spends the heavier input.
+    assert_eq!(inputs_of_a_miner(0, None), [50]);
+    assert_eq!(inputs_of_a_miner(0, Some(8)), [50]);
+}
+
+#[test]
+fn the_cap_holds_where_a_whole_script_is_affordable() {
+    assert_eq!(inputs_of_a_miner(10_000, None), [50; 20]);
+    assert_eq!(inputs_of_a_miner(10_000, Some(8)), [5]);
+}
+
 #[test]
 fn a_named_input_with_a_usual_sequence_leaves_the_lock_time_to_the_wallet() {
     let (mut scene, coins) = with_coins(AddressType::Bech32, &[BTC]);
