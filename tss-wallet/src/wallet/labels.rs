@@ -48,9 +48,16 @@ pub struct AddressBook {
     may_have_spent: bool,
 }
 
+/// Labels can be very long, so the index holds only this many characters of each.
+const INDEXED_CHARACTERS: usize = 128;
+
 /// A name without case, spaces, punctuation or invisible characters.
+fn normalized(name: &str) -> impl Iterator<Item = char> {
+    name.chars().filter(|character| character.is_alphanumeric()).flat_map(char::to_lowercase)
+}
+
 fn name_key(name: &str) -> String {
-    name.chars().filter(|character| character.is_alphanumeric()).flat_map(char::to_lowercase).collect()
+    normalized(name).take(INDEXED_CHARACTERS).collect()
 }
 
 fn recipient_key(script: &Script, entry: &AddressEntry) -> Option<(String, ScriptBuf)> {
@@ -102,7 +109,9 @@ impl AddressBook {
     pub fn recipients_named(&self, name: &str) -> impl Iterator<Item = &ScriptBuf> + use<'_> {
         let key = name_key(name);
         let from = self.recipients.range((key.clone(), ScriptBuf::new())..);
-        from.take_while(move |(name, _)| *name == key).map(|(_, script)| script)
+        let candidates = from.take_while(move |(name, _)| *name == key).map(|(_, script)| script);
+        let whole: String = normalized(name).collect();
+        candidates.filter(move |script| self.label(script).is_some_and(|label| normalized(label).eq(whole.chars())))
     }
 
     /// The entries on either side of a script, up to `count` on each. Their addresses start most like its own.
@@ -140,5 +149,21 @@ impl AddressBook {
         self.may_have_spent |= spent;
         let entry = self.entries.entry(script.to_owned()).or_default();
         std::mem::replace(&mut entry.spent, spent) != spent
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_names_that_differ_only_at_the_end_are_different_recipients() {
+        let start = "Supplier ".repeat(INDEXED_CHARACTERS);
+        let [north, south] = [1, 2].map(|byte| ScriptBuf::from_bytes(vec![byte]));
+        let mut book = AddressBook::default();
+        book.set(&north, &format!("{start}North"), None);
+        book.set(&south, &format!("{start}South"), None);
+        assert_eq!(Vec::from_iter(book.recipients_named(&format!("{start}(NORTH)"))), [&north]);
+        assert_eq!(book.recipients_named(&start).count(), 0);
     }
 }
