@@ -158,6 +158,28 @@ pub fn tar(dir: &Path, args: &[&str]) {
     assert!(status.success(), "tar {args:?}: {status}");
 }
 
+fn copy_contents(from: &Path, to: &Path) {
+    let copied = Command::new("cp").args(["-a", "--sparse=always"]).arg(from.join(".")).arg(to).status();
+    assert!(copied.expect("cp can be started").success());
+}
+
+/// The contents of an archive, cached beside the test program. Block files are mostly zeros, which are slow to inflate and free to
+/// copy as holes.
+fn unpacked(archive: &Path) -> PathBuf {
+    let cache = std::env::current_exe().expect("the test program's path").with_file_name("fixtures");
+    let contents = cache.join(sha256::Hash::hash(&std::fs::read(archive).expect("the archive")).to_string());
+    if !contents.exists() {
+        std::fs::create_dir_all(&cache).expect("a writable build directory");
+        let [full, sparse] = [(); 2].map(|()| tempfile::tempdir_in(&cache).expect("a temporary directory"));
+        tar(full.path(), &["--no-same-owner", "-xzf", archive.to_str().expect("a UTF-8 path")]);
+        copy_contents(full.path(), sparse.path());
+        // Another test may have finished first.
+        let renamed = std::fs::rename(sparse.path(), &contents);
+        assert!(contents.exists(), "{}: {renamed:?}", contents.display());
+    }
+    contents
+}
+
 /// A fixture, unpacked into a temporary directory.
 pub struct Fixture {
     dir: TempDir,
@@ -171,7 +193,7 @@ impl Fixture {
         let manifest = PathBuf::from(std::env::var_os("CARGO_MANIFEST_DIR").expect("cargo runs the tests"));
         let file = |extension: &str| manifest.join(format!("fixtures/{release}.{extension}"));
         let dir = tempfile::tempdir().expect("a temporary directory");
-        tar(dir.path(), &["--no-same-owner", "-xzf", file("tar.gz").to_str().expect("a UTF-8 path")]);
+        copy_contents(&unpacked(&file("tar.gz")), dir.path());
         let recorded = serde_json::from_slice(&std::fs::read(file("json")).expect("recorded answers")).expect("JSON");
         Self { dir, recorded }
     }
