@@ -1,10 +1,14 @@
 //! Sets `cfg(lacks = "...")` for each ability that this machine lacks, so that the tests which need it count as ignored.
+//! Also tells the tests where Bitcoin Core is built.
 
 #[path = "src/machine/probes.rs"]
 mod probes;
 
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");
+    let core = std::env::var("DEP_KEYLESS_CORE_BUILD_DIR").expect("the kernel's build script names the folder");
+    println!("cargo::rustc-env=KEYLESS_CORE_BUILD_DIR={core}");
+
     let names = probes::PROBES.map(|(name, _)| format!("{name:?}"));
     println!("cargo::rustc-check-cfg=cfg(lacks, values({}))", names.join(", "));
     let lacking = Vec::from_iter(probes::lacking().into_keys());

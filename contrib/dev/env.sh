@@ -12,3 +12,8 @@ profile_dir=$CARGO_TARGET_DIR/release
 # KEYLESS_BIN names a folder with ready binaries, to use without building.
 [ -z "${KEYLESS_BIN:-}" ] || KEYLESS_BIN=$(realpath -m "$KEYLESS_BIN")
 bin_dir=${KEYLESS_BIN:-$profile_dir}
+# RocksDB and Bitcoin Core are compiled below this folder: see tss-wallet/build-check.
+export KEYLESS_NATIVE_DIR=${KEYLESS_NATIVE_DIR:-$CARGO_TARGET_DIR/native}
+native_dir() { echo "$KEYLESS_NATIVE_DIR/$(rustc --print host-tuple)/${profile_dir##*/}/$1"; }
+. "$keyless_root/contrib/dev/resources.sh"
+limit_jobs

@@ -4,6 +4,7 @@
 
 # Objects that another script compiled without these flags must not get in.
 export CARGO_TARGET_DIR=$CARGO_TARGET_DIR/package CARGO_INCREMENTAL=0
+export KEYLESS_NATIVE_DIR=$CARGO_TARGET_DIR/native
 unset KEYLESS_CORE_BUILD CPPFLAGS LDFLAGS
 
 # Unpacks the libraries, so that their folder exists. Its name differs between mirrors of crates.io.

@@ -1,14 +1,16 @@
 //! Builds Bitcoin Core's own static libraries with Core's own CMake, from the unmodified tree that the crate
 //! `libbitcoinkernel-sys` carries, then the shim, and links both.
 //!
-//! Both are built in `<target directory>/<profile>/core` (or `KEYLESS_CORE_BUILD`), which clippy and all sets of features
-//! share. The tests finish bitcoind and bitcoin-cli in the same place.
+//! Both are built in a [`NativeDir`], or in `KEYLESS_CORE_BUILD`. The tests and `contrib/core` finish bitcoind and
+//! bitcoin-cli in the same place.
 
 use std::env;
 use std::error::Error;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+
+use keyless_build_check::NativeDir;
 
 const CORE_CRATE: &str = "libbitcoinkernel-sys";
 
@@ -58,11 +60,20 @@ fn main() -> Result<()> {
     if env::var("CARGO_CFG_TARGET_OS")? != "linux" {
         return Err("Keyless runs only on Linux".into());
     }
+
     let source = core_source()?;
-    let build = core_build_dir()?;
-    configure_core(&source, &build)?;
-    build_core(&build)?;
-    link(&build)?;
+    let native = match env::var_os("KEYLESS_CORE_BUILD") {
+        Some(folder) => NativeDir::at(folder.into())?,
+        None => NativeDir::open("core")?,
+    };
+    let build = native.path();
+    configure_core(&source, build)?;
+    build_core(build)?;
+    link(build)?;
+
+    // The first is for `tests/build.rs`, and the second for `contrib/core`, which finds it in Cargo's JSON messages.
+    println!("cargo::metadata=build_dir={}", build.display());
+    println!("cargo:rustc-env=KEYLESS_CORE_BUILD_DIR={}", build.display());
     println!("cargo:rustc-env=KEYLESS_CORE_SOURCE={}", source.display());
     Ok(())
 }
@@ -105,35 +116,32 @@ fn tree_in(metadata: &str) -> Result<PathBuf> {
     Err(format!("{CORE_CRATE} is not among the packages").into())
 }
 
-/// `OUT_DIR` is `<target>/<profile>/build/<crate>/out`.
-fn core_build_dir() -> Result<PathBuf> {
-    if let Some(dir) = env::var_os("KEYLESS_CORE_BUILD") {
-        return Ok(PathBuf::from(dir));
-    }
-    let out = env_path("OUT_DIR")?;
-    let profile = out.ancestors().nth(3).ok_or("OUT_DIR is not where Cargo puts it")?;
-    Ok(profile.join("core"))
-}
-
 fn configure_core(source: &Path, build: &Path) -> Result<()> {
     let mut command = Command::new("cmake");
     command.arg("-S").arg(source).arg("-B").arg(build).args(CMAKE_OPTIONS);
     let additions = env_path("CARGO_MANIFEST_DIR")?.join("cmake/keyless.cmake");
     command.arg(format!("-DCMAKE_PROJECT_BitcoinCore_INCLUDE={}", additions.display()));
     command.arg(format!("-DKEYLESS_DEV_PROFILE={}", env::var("PROFILE")? != "release"));
-    if !build.join("CMakeCache.txt").exists() && found("ninja") {
-        command.args(["-G", "Ninja"]);
+    command.arg(format!("-DKEYLESS_LIBRARIES={}", LIBRARIES.map(|(name, _)| name).join(";")));
+
+    // Unlike Ninja, make takes its jobs from Cargo's jobserver.
+    command.env("CMAKE_GENERATOR", "Unix Makefiles");
+    if env::var("TARGET")? != env::var("HOST")? && env::var_os("CMAKE_TOOLCHAIN_FILE").is_none() {
+        command.arg("-DCMAKE_SYSTEM_NAME=Linux");
+        command.arg(format!("-DCMAKE_SYSTEM_PROCESSOR={}", env::var("CARGO_CFG_TARGET_ARCH")?));
+        command.env("CC", cc::Build::new().try_get_compiler()?.path());
+        command.env("CXX", cc::Build::new().cpp(true).try_get_compiler()?.path());
     }
     run(&mut command)
 }
 
 fn build_core(build: &Path) -> Result<()> {
     let mut command = Command::new("cmake");
-    command.arg("--build").arg(build).args(["--target", SHIM]);
-    command.args(LIBRARIES.iter().map(|(name, _)| *name));
-    command.arg("--parallel").arg(env::var("NUM_JOBS").unwrap_or_else(|_| "2".into()));
-    // Cargo's jobserver speaks to make, which would complain about flags it cannot use.
-    command.env_remove("MAKEFLAGS").env_remove("CARGO_MAKEFLAGS");
+    command.arg("--build").arg(build).args(["--target", "keyless_libraries"]);
+    // All compilers share Cargo's job limit, which bounds the build's memory.
+    command.env("MAKEFLAGS", env::var_os("CARGO_MAKEFLAGS").unwrap_or_default());
+    command.env_remove("CMAKE_BUILD_PARALLEL_LEVEL");
+
     // Cargo hides a build script's output until it ends, so `contrib/dev/build` reads the progress from this file.
     let log = build.join("build.log");
     run(command.stdout(std::fs::File::create(&log)?))
@@ -160,10 +168,6 @@ fn link(build: &Path) -> Result<()> {
     }
     println!("cargo:rustc-link-lib=dylib=stdc++");
     Ok(())
-}
-
-fn found(program: &str) -> bool {
-    Command::new(program).arg("--version").output().is_ok_and(|output| output.status.success())
 }
 
 fn run(command: &mut Command) -> Result<()> {

@@ -15,6 +15,7 @@ import traceback
 from concurrent.futures import ProcessPoolExecutor
 from contextlib import ExitStack
 from functools import partial
+from multiprocessing import get_context
 from pathlib import Path
 from random import Random
 
@@ -105,7 +106,8 @@ def compare(options, bitcoind, keylessd, directory):
     variants = with_cap if has_cap(keylessd, directory) else {"keylessd": []}
     counts = [min(CALLS_PER_SCENE, options.calls - done) for done in range(0, options.calls, CALLS_PER_SCENE)]
     run, report = partial(run_scene, options, bitcoind, keylessd, variants, directory), Report()
-    with ProcessPoolExecutor(options.jobs) as pool:
+    # Only a forked worker finds the functions of a __main__.py.
+    with ProcessPoolExecutor(options.jobs, get_context("fork")) as pool:
         for part in pool.map(run, itertools.count(options.first_scene), counts):
             report.merge(part)
     print(*report.lines(methods.METHODS), sep="\n")

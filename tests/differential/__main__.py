@@ -17,6 +17,7 @@ from collections.abc import Callable
 from concurrent.futures import ProcessPoolExecutor
 from contextlib import ExitStack
 from functools import partial
+from multiprocessing import get_context
 from pathlib import Path
 from random import Random
 
@@ -153,7 +154,8 @@ def main() -> int:
         plans = [Random(seed).choices([*WEIGHTS], [*WEIGHTS.values()], k=options.events) for seed in seeds]
     else:
         plans = [[*DAILY], [money.pay, money.mine, *RARE], [*SHOPS]]
-    with ProcessPoolExecutor(options.jobs) as pool:
+    # Only a forked worker finds the functions of a __main__.py.
+    with ProcessPoolExecutor(options.jobs, get_context("fork")) as pool:
         results = list(pool.map(partial(run, programs, options), seeds, plans))
     print(f"{sum(results)} of {len(results)} runs passed")
     return 0 if all(results) else 1

@@ -10,6 +10,7 @@ import sys
 import time
 from concurrent.futures import ProcessPoolExecutor
 from functools import partial
+from multiprocessing import get_context
 from pathlib import Path
 
 # The launcher and the chain are those of the differential test.
@@ -50,7 +51,8 @@ def run_seed(programs: Programs, options: argparse.Namespace, seed: int) -> Run:
 
 def run_seeds(programs: Programs, options: argparse.Namespace) -> bool:
     seeds = range(options.first, options.first + options.seeds)
-    with ProcessPoolExecutor(options.jobs) as pool:
+    # Only a forked worker finds the functions of a __main__.py.
+    with ProcessPoolExecutor(options.jobs, get_context("fork")) as pool:
         runs = list(pool.map(partial(run_seed, programs, options), seeds))
     print("\n".join(pairs.coverage([drill for run in runs for drill in run.completed])))
     for name in sorted({name for run in runs for name in run.found}):
@@ -75,7 +77,7 @@ def catches(programs: Programs, options: argparse.Namespace, name: str) -> bool:
 
 
 def plant_faults(programs: Programs, options: argparse.Namespace) -> bool:
-    with ProcessPoolExecutor(options.jobs) as pool:
+    with ProcessPoolExecutor(options.jobs, get_context("fork")) as pool:
         caught = list(pool.map(partial(catches, programs, options), options.faults or FAULTS))
     print(f"{sum(caught)} of {len(caught)} planted faults caught")
     return all(caught)

@@ -7,7 +7,7 @@ use std::os::unix::fs::MetadataExt;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Output, Stdio};
-use std::sync::{LazyLock, Mutex, OnceLock, PoisonError};
+use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
@@ -42,23 +42,17 @@ impl Kind {
     }
 }
 
-/// The test's own program.
-pub(crate) static PROGRAM: LazyLock<PathBuf> = LazyLock::new(|| std::env::current_exe().expect("a test has a path"));
-
-/// `<target>/debug` or `<target>/release`.
-fn profile_dir() -> &'static Path {
-    PROGRAM.ancestors().skip(1).find(|folder| !folder.ends_with("deps")).expect("a program is in a folder")
-}
-
-/// A binary of this workspace: in the folder that `KEYLESS_BIN` names, else beside the test's own.
+/// A binary of this workspace: in the folder that `KEYLESS_BIN` names, else that of the test's own Cargo profile.
 pub fn built(name: &str) -> PathBuf {
     wait_for_turn();
     if let Some(folder) = std::env::var_os("KEYLESS_BIN") {
         return PathBuf::from(folder).join(name);
     }
-    let path = profile_dir().join(name);
-    assert!(path.exists(), "{} is missing. Build it in this profile: cargo build --workspace", path.display());
-    path
+
+    // Cargo puts the profile's output directory on the library path of what it runs (Cargo Book, "Dynamic library paths").
+    let folders = std::env::var_os("LD_LIBRARY_PATH").unwrap_or_default();
+    let path = std::env::split_paths(&folders).map(|folder| folder.join(name)).find(|path| path.is_file());
+    path.unwrap_or_else(|| panic!("{name} is missing. Run cargo build --workspace, or name its folder in KEYLESS_BIN"))
 }
 
 /// bitcoind or bitcoin-cli: named by the environment, else built on first use.
@@ -69,13 +63,13 @@ fn core_program(variable: &str, name: &str) -> PathBuf {
 
 /// Builds Core's programs where the kernel's build script has built its libraries, and returns their folder.
 fn finish_core() -> PathBuf {
-    let build = std::env::var_os("KEYLESS_CORE_BUILD").map_or_else(|| profile_dir().join("core"), PathBuf::from);
+    let build = Path::new(env!("KEYLESS_CORE_BUILD_DIR"));
     assert!(build.exists(), "{} is missing. Build it in this profile: cargo build --workspace", build.display());
     let lock = fs::File::create(build.join("programs.lock")).expect("the build directory can be written");
     lock.lock().expect("a file can be locked");
-    let jobs = std::thread::available_parallelism().map_or(1, usize::from).to_string();
+    let jobs = std::env::var("CARGO_BUILD_JOBS").unwrap_or_else(|_| "2".into());
     let mut cmake = Command::new("cmake");
-    cmake.arg("--build").arg(&build).args(["--target", "bitcoind", "bitcoin-cli", "--parallel", &jobs]);
+    cmake.arg("--build").arg(build).args(["--target", "bitcoind", "bitcoin-cli", "--parallel", &jobs]);
     let Output { status, stdout, stderr } = cmake.output().expect("cmake is installed: contrib/install-deps");
     assert!(status.success(), "{cmake:?}: {status}\n{}", tail(&String::from_utf8_lossy(&[stdout, stderr].concat())));
     build.join("bin")

@@ -9,9 +9,7 @@ use std::io;
 use std::os::fd::AsRawFd;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
-use std::sync::LazyLock;
 
-use crate::daemon::PROGRAM;
 use crate::machine::lacks;
 
 /// One mebibyte.
@@ -27,8 +25,6 @@ pub struct Disk {
 impl Disk {
     /// Mounts an empty disk of `size` bytes on a folder, which is made.
     pub fn mount(at: &Path, size: u64) -> Self {
-        // From another namespace its path is told as outside of a chroot.
-        LazyLock::force(&PROGRAM);
         // SAFETY: plain unshare(2); of threads it changes this one alone.
         if unsafe { libc::unshare(libc::CLONE_NEWNS) } != 0 {
             lacks("a mount namespace", io::Error::last_os_error());

@@ -163,10 +163,10 @@ fn copy_contents(from: &Path, to: &Path) {
     assert!(copied.expect("cp can be started").success());
 }
 
-/// The contents of an archive, cached beside the test program. Block files are mostly zeros, which are slow to inflate and free to
+/// The contents of an archive, cached in the build directory. Block files are mostly zeros, which are slow to inflate and free to
 /// copy as holes.
 fn unpacked(archive: &Path) -> PathBuf {
-    let cache = std::env::current_exe().expect("the test program's path").with_file_name("fixtures");
+    let cache = Path::new(env!("OUT_DIR")).join("fixtures");
     let contents = cache.join(sha256::Hash::hash(&std::fs::read(archive).expect("the archive")).to_string());
     if !contents.exists() {
         std::fs::create_dir_all(&cache).expect("a writable build directory");

@@ -49,7 +49,7 @@ impl Quorum {
 
 /// A copy serves one run, because another build may write other files, and an old tip would start an initial block download.
 fn run_dir() -> PathBuf {
-    let root = std::env::current_exe().expect("the test program has a path").with_extension("quorums");
+    let root = Path::new(env!("OUT_DIR")).join("quorums");
     let is_old = |dir: &PathBuf| {
         dir.metadata().and_then(|dir| dir.modified()).is_ok_and(|time| time.elapsed().is_ok_and(|age| age > MAX_AGE))
     };

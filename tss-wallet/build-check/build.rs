@@ -44,7 +44,7 @@ fn tools(builds_node: bool) -> Vec<Tool> {
         let has_boost = has_boost_hint || !has_compiler || preprocesses("boost/version.hpp");
         tools.extend([
             Tool { name: "CMake", apt: "cmake", dnf: "cmake", found: runs("cmake") },
-            Tool { name: "make or ninja", apt: "make", dnf: "make", found: runs("make") || runs("ninja") },
+            Tool { name: "make", apt: "make", dnf: "make", found: runs("make") },
             Tool { name: "Boost's headers", apt: "libboost-dev", dnf: "boost-devel", found: has_boost },
         ]);
     }

@@ -20,6 +20,8 @@ mod rocksdb {
     use std::path::{Path, PathBuf};
     use std::{env, fs};
 
+    use keyless_build_check::NativeDir;
+
     type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
     /// As `librocksdb-sys` defines them for Linux with the feature `lz4`.
@@ -59,25 +61,24 @@ mod rocksdb {
         let is_release = env::var("PROFILE")? == "release";
         let (opt_level, unit_bytes, left_out): (_, _, &[&str]) =
             if is_release { ("2", 250_000, &[]) } else { ("g", 1_800_000, &UNUSED) };
-        // Clippy and each set of features get an `OUT_DIR` of their own, `<profile>/build/<crate>/out`. They share one library.
-        let out = PathBuf::from(env::var("OUT_DIR")?);
-        let directory = out.ancestors().nth(3).ok_or("OUT_DIR is not where Cargo puts it")?.join("rocksdb");
+        let mut compiler = compiler(&source)?;
+        if !is_release {
+            // -Og cannot do the inlining that xxHash otherwise demands.
+            compiler.define("XXH_NO_INLINE_HINTS", "1");
+        }
+
+        let native = NativeDir::open("rocksdb")?;
+        let directory = native.path();
         let stamp = directory.join("built-from");
         let inputs = format!("{} -O{opt_level} {DEFINES:?} {left_out:?}\n", source.display());
         if !fs::read_to_string(&stamp).is_ok_and(|built| built == inputs) {
-            if directory.exists() {
-                fs::remove_dir_all(&directory)?;
-            }
-            fs::create_dir_all(&directory)?;
-            let units = write_units(&source, &directory, unit_bytes, left_out)?;
-            let mut compiler = compiler(&source)?;
-            if !is_release {
-                // -Og cannot do the inlining that xxHash otherwise demands.
-                compiler.define("XXH_NO_INLINE_HINTS", "1");
-            }
-            compiler.opt_level_str(opt_level).files(units).out_dir(&directory).try_compile("rocksdb")?;
+            // An interrupted build must not pass for the previous one.
+            fs::write(&stamp, "")?;
+            let units = write_units(&source, directory, unit_bytes, left_out)?;
+            compiler.opt_level_str(opt_level).files(units).out_dir(directory).try_compile("rocksdb")?;
             fs::write(stamp, inputs)?;
         }
+
         // `librocksdb-sys` names the library to the linker.
         println!("cargo::rustc-link-search=native={}", directory.display());
         Ok(())

@@ -12,3 +12,7 @@ target_link_libraries(keyless_shim PRIVATE core_interface leveldb minisketch uni
 # Each line above is one unit, in which private names must differ: index_repair and position_repair cannot share one.
 set_target_properties(keyless_shim PROPERTIES
   UNITY_BUILD ON UNITY_BUILD_BATCH_SIZE 13 ARCHIVE_OUTPUT_DIRECTORY "${CMAKE_BINARY_DIR}/lib")
+
+# One target for everything that build.rs links, because make would build several targets one after another.
+add_custom_target(keyless_libraries)
+add_dependencies(keyless_libraries keyless_shim ${KEYLESS_LIBRARIES})

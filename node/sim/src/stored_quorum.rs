@@ -88,8 +88,9 @@ pub fn members(network: Network, count: usize) -> Vec<(Identity, TempDir)> {
 /// The directory in which this build caches a quorum. It is specific to the build, because another build may use
 /// different file formats.
 fn kept(network: Network, count: usize) -> PathBuf {
-    let program = std::env::current_exe().unwrap();
-    let (root, build) = (program.with_extension("quorums"), program.metadata().unwrap());
+    let build = std::fs::metadata("/proc/self/exe").unwrap();
+    let program = PathBuf::from(std::env::args_os().next().unwrap());
+    let root = Path::new(env!("OUT_DIR")).join("quorums").join(program.file_name().unwrap());
     let of_build = root.join(format!("{}-{}", build.mtime(), build.mtime_nsec()));
     let builds = std::fs::read_dir(&root).into_iter().flatten().flatten().map(|entry| entry.path());
     builds.filter(|other| *other != of_build).for_each(|earlier| drop(std::fs::remove_dir_all(earlier)));
