@@ -2,12 +2,13 @@
 #   docker build -f contrib/Dockerfile -t keyless .
 #   docker build -f contrib/Dockerfile --target bitcoind -t keyless:bitcoin .
 # The second image stands in for the common bitcoind images. node/docs/guides/regtest.md gives the build arguments for each.
-FROM rust:1-slim-bookworm AS build
+# With ready packages in DIR/dist, --build-context build=DIR skips the compiling stage.
+FROM rust:1.95-slim-bookworm AS build
 WORKDIR /src
 COPY . .
-# On a machine with little memory for its cores, pass --build-arg CARGO_BUILD_JOBS=2.
+# By default, as many compilers run as the memory holds.
 ARG CARGO_BUILD_JOBS=""
-RUN CARGO_BUILD_JOBS=${CARGO_BUILD_JOBS:-$(nproc)} contrib/package --out /dist
+RUN contrib/package --out /dist
 
 # contrib/dev/check-image reads this target's ARG, ENV and ENTRYPOINT lines.
 # It has no USER: the entrypoint needs root to apply UID, and health checks need root to read that user's cookie.

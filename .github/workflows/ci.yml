@@ -4,6 +4,9 @@ on:
   push:
     branches: [main]
   pull_request:
+  # A new stable Rust arrives without a commit.
+  schedule:
+    - cron: "17 4 * * 1"
 
 permissions:
   contents: read
@@ -30,3 +33,33 @@ jobs:
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           rustup component add clippy rustfmt
       - run: .ci/run
+
+  # A newcomer's first run: current stable Rust, a user who is not root, and a path with a space.
+  first-run:
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 120
+    defaults:
+      run:
+        working-directory: My Projects/keyless
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          path: My Projects/keyless
+          persist-credentials: false
+      - run: rustup toolchain install stable --profile default && rustup default stable
+      - run: contrib/quickstart && contrib/quickstart stop
+      - run: contrib/test
+
+  oldest-rust:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    container: rust:1.89-bookworm
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - run: contrib/dev/build --dev

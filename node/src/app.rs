@@ -153,9 +153,9 @@ fn check_data_dir(dir: &Path) -> Result<(), String> {
 /// Makes the co-signer's identity if there is none, and prints its PeerId alone.
 fn print_cosigner_id(args: &Args) -> i32 {
     match cosigner_options::identity(args) {
-        Ok((identity, restricted_keys)) => {
-            for key in &restricted_keys {
-                eprintln!("Warning: {}", running::restriction_notice(key));
+        Ok((identity, warnings)) => {
+            for warning in &warnings {
+                eprintln!("Warning: {warning}");
             }
             println!("{}", identity.peer_id());
             SUCCESS

@@ -6,7 +6,6 @@
 
 mod members;
 
-use std::path::PathBuf;
 use std::time::Duration;
 
 use bitcoin::hashes::Hash;
@@ -38,8 +37,8 @@ pub struct DevQuorum {
 #[derive(Debug, Clone)]
 pub struct CosignerOptions {
     pub identity: Identity,
-    /// The key files that other users had access to until this start.
-    pub restricted_keys: Vec<PathBuf>,
+    /// Warnings about other users' access to the key files.
+    pub key_warnings: Vec<String>,
     pub setup: SetupOptions,
     pub threshold: Option<u8>,
     pub dev_quorum: Option<DevQuorum>,
@@ -75,23 +74,23 @@ impl CosignerOptions {
     }
 }
 
-/// Loads the identity, or makes it. Also returns the key files whose mode had to be restricted.
-pub fn identity(args: &Args) -> Result<(Identity, Vec<PathBuf>), OptionError> {
+/// Loads the identity, or makes it. Also returns warnings about other users' access to the key files.
+pub fn identity(args: &Args) -> Result<(Identity, Vec<String>), OptionError> {
     let files = member_files::locate(args);
     let is_member = !args.get_all("-cosigner").is_empty() || !members::binds(args).is_empty();
     if args.chain() == Network::Regtest && !is_member {
         files.adopt_copied_keys().map_err(|error| OptionError(error.to_string()))?;
     }
-    let restricted_keys = files.restrict_keys().map_err(|error| OptionError(error.to_string()))?;
+    let key_warnings = member_files::restrict_keys(args, &files).map_err(OptionError)?;
     let file = files.find_identity().map_err(|error| OptionError(error.to_string()))?;
     let identity = Identity::load_or_create(&file).map_err(|error| OptionError(error.to_string()))?;
-    Ok((identity, restricted_keys))
+    Ok((identity, key_warnings))
 }
 
 /// Reads all options of co-signing. Starts no thread and opens no socket, so it may run before the daemon forks.
 pub fn read(args: &Args, genesis: &BlockHash, height: u32) -> Result<CosignerOptions, OptionError> {
     settings_copy::restore(args, &member_files::locate(args))?;
-    let (identity, restricted_keys) = identity(args)?;
+    let (identity, key_warnings) = identity(args)?;
     let mut setup = members::read(args, &identity.peer_id())?;
     let members: Vec<Member> = setup.listed.iter().map(SetupCode::member).collect();
     let binds = members::binds(args);
@@ -120,7 +119,7 @@ pub fn read(args: &Args, genesis: &BlockHash, height: u32) -> Result<CosignerOpt
     });
     Ok(CosignerOptions {
         identity,
-        restricted_keys,
+        key_warnings,
         setup,
         threshold,
         dev_quorum,

@@ -17,6 +17,26 @@ pub fn locate(args: &Args) -> NodeFiles {
     }
 }
 
+/// Keeps the key files from other users, or refuses a drive on which a real member cannot. Returns warnings.
+pub fn restrict_keys(args: &Args, files: &NodeFiles) -> Result<Vec<String>, String> {
+    let Some(drive) = files.drive_without_modes() else {
+        let restricted = files.restrict_keys().map_err(|error| error.to_string())?;
+        let warning = |key: &PathBuf| format!("other users had access to {}; its mode is now 0600", key.display());
+        return Ok(restricted.iter().map(warning).collect());
+    };
+
+    let problem =
+        format!("{} is on a drive without file modes, so other users can read this node's keys", drive.display());
+    let has_dev_quorum = args.is_set("-devquorum") && !args.is_negated("-devquorum");
+    if args.chain() == bitcoin::Network::Regtest || has_dev_quorum || args.get_bool("-disablewallet", false) {
+        return Ok(vec![problem]);
+    }
+    Err(format!(
+        "{problem}. Create a directory on a Linux filesystem, such as one in your home directory, and pass its absolute \
+         path as -walletdir. The chain can stay on this drive."
+    ))
+}
+
 /// Makes the wallet directory enough to run this member. The caller holds the data directory's lock.
 pub fn complete_wallet_volume(args: &Args) -> Result<(), String> {
     let files = locate(args);

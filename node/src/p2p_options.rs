@@ -11,7 +11,7 @@ use keyless_kernel::Args;
 use keyless_kernel::chain::ChainParams;
 use keyless_p2p::bitcoin::NetAddr;
 use keyless_p2p::bitcoin::config::{
-    Bind, Config, Outbound, PermissionError, Permissions, parse_whitebind, parse_whitelist,
+    Bind, Config, Outbound, PermissionError, Permissions, RelayLimits, parse_whitebind, parse_whitelist,
 };
 
 pub use crate::option_error::OptionError;
@@ -43,7 +43,9 @@ pub fn config(args: &Args, chain: &ChainParams) -> Result<Config, OptionError> {
     // Core: `-connect` sets `-dnsseed=0`, unless it is given.
     (config.proxies, config.reachable) = crate::proxy_options::read(args)?;
     config.i2p = crate::proxy_options::i2p(args, &config.proxies);
-    config.tor = crate::proxy_options::tor(args, &config);
+    if !rpc_has_onion_port(args, config.default_port)? {
+        config.tor = crate::proxy_options::tor(args, &config);
+    }
     config.fixed_seeds = args.get_bool("-fixedseeds", true);
     if args.get_bool("-dnsseed", matches!(config.outbound, Outbound::Automatic)) {
         config.dns_seeds.clone_from(&chain.dns_seeds);
@@ -84,6 +86,15 @@ pub fn config(args: &Args, chain: &ChainParams) -> Result<Config, OptionError> {
         config.capture_dir = Some(folder.join("message_capture"));
     }
     Ok(config)
+}
+
+/// Reads `-txsendrate` and `-inboundrelaypercent`. A value beyond its range counts as the nearest valid one.
+pub fn relay_limits(args: &Args) -> RelayLimits {
+    let read = |name: &str, min: i64, max: i64| usize::try_from(args.get_int(name)?.clamp(min, max)).ok();
+    let mut limits = RelayLimits::default();
+    limits.txs_per_second = read("-txsendrate", 1, 1_000).unwrap_or(limits.txs_per_second);
+    limits.inbound_percent = read("-inboundrelaypercent", 0, 100).unwrap_or(limits.inbound_percent);
+    limits
 }
 
 /// Invalid subnets that earlier releases start with: any onion or I2P name, and a mapped IPv4 address with an IPv6 mask.
@@ -182,7 +193,7 @@ fn binds(args: &Args, default_port: u16) -> Result<Vec<Bind>, OptionError> {
         binds.push(Bind::plain(SocketAddr::from((Ipv6Addr::UNSPECIFIED, port))));
         binds.push(Bind::plain(SocketAddr::from((Ipv4Addr::UNSPECIFIED, port))));
     }
-    if args.get_all("-bind").is_empty() {
+    if args.get_all("-bind").is_empty() && !rpc_has_onion_port(args, default_port)? {
         let onion = SocketAddr::from((Ipv4Addr::LOCALHOST, port.saturating_add(1)));
         binds.push(Bind { address: onion, permissions: None, onion: true });
     }
@@ -193,6 +204,16 @@ fn binds(args: &Args, default_port: u16) -> Result<Vec<Bind>, OptionError> {
         )));
     }
     Ok(binds)
+}
+
+/// Whether the implicit listener for Tor, on the port after `-port`, gives way to the RPC server. Test harnesses for Core 27
+/// take adjacent ports.
+fn rpc_has_onion_port(args: &Args, default_port: u16) -> Result<bool, OptionError> {
+    let may_give_way = args.chain() == bitcoin::Network::Regtest && !args.get_bool("-strictrpc", false);
+    if !may_give_way || !args.get_all("-bind").is_empty() {
+        return Ok(false);
+    }
+    Ok(crate::rpc_options::port(args).ok() == port(args, default_port)?.checked_add(1))
 }
 
 fn warn_of_bad_port(args: &Args, option: &str, port: u16) {

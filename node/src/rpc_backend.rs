@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use async_trait::async_trait;
+use bitcoin::hashes::{Hash as _, sha256};
 use bitcoin::{Network, TxOut, Txid};
 use keyless_kernel::{Args, Kernel, RpcCall};
 use keyless_rpc::RpcError;
@@ -84,6 +85,7 @@ pub struct Process {
     regtest: Arc<Regtest>,
     webhooks: WebhookStatus,
     started: Instant,
+    asmap_hash: Option<sha256::Hash>,
 }
 
 impl Process {
@@ -96,7 +98,9 @@ impl Process {
         regtest: Arc<Regtest>,
         webhooks: WebhookStatus,
     ) -> Self {
-        Self { kernel, args, wallets, publisher, console, regtest, webhooks, started: Instant::now() }
+        let asmap = crate::rpc_options::file_option(&args, "-asmap").and_then(|file| std::fs::read(file).ok());
+        let asmap_hash = asmap.map(|bytes| sha256::Hash::hash(&bytes));
+        Self { kernel, args, wallets, publisher, console, regtest, webhooks, started: Instant::now(), asmap_hash }
     }
 }
 
@@ -104,6 +108,20 @@ impl Process {
 impl Control for Process {
     fn request_shutdown(&self) {
         self.kernel.request_shutdown();
+    }
+
+    fn max_rpc_connections(&self) -> Option<usize> {
+        let name = "-rpcmaxconnections";
+        self.args.is_set(name).then(|| crate::rpc_options::at_least_one(&self.args, name, 1))
+    }
+
+    fn default_fee_estimate(&self) -> Option<bitcoin::Amount> {
+        let fallback_fee = crate::wallet_options::amount_option(&self.args, "-fallbackfee").ok()??;
+        (self.args.get_bool("-dev", false) && fallback_fee > bitcoin::Amount::ZERO).then_some(fallback_fee)
+    }
+
+    fn asmap_version(&self) -> Option<String> {
+        self.asmap_hash.map(|hash| hash.to_string())
     }
 
     fn uptime_secs(&self) -> u64 {

@@ -55,7 +55,7 @@ pub(crate) fn psbt_version(args: &Args) -> Result<PsbtVersion, String> {
     version.ok_or_else(|| format!("Invalid -walletpsbtversion value '{text}': use 0 or 2"))
 }
 
-fn port(args: &Args) -> Result<u16, OptionError> {
+pub(crate) fn port(args: &Args) -> Result<u16, OptionError> {
     let Some(text) = args.get("-rpcport") else { return Ok(default_port(args.chain())) };
     let port = text.parse::<u16>().ok().filter(|port| *port != 0);
     port.ok_or_else(|| OptionError(format!("Invalid port specified in -rpcport: '{text}'")))
@@ -75,6 +75,6 @@ pub(crate) fn file_option(args: &Args, name: &str) -> Option<PathBuf> {
     given.map(|path| args.datadir_net().join(path))
 }
 
-fn at_least_one(args: &Args, name: &str, default: usize) -> usize {
+pub(crate) fn at_least_one(args: &Args, name: &str, default: usize) -> usize {
     args.get_int(name).map_or(default, |value| usize::try_from(value).unwrap_or(0).max(1))
 }

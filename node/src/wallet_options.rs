@@ -105,7 +105,7 @@ pub fn read(args: &Args, cosigning: &CosignerOptions) -> Result<WalletOptions, S
         unnamed_by_default: !lists_wallets(args) && !load.is_empty(),
         load,
         missing,
-        allow_unnamed: args.get_bool("-allowunnamedwallet", false),
+        allow_unnamed: args.get_bool("-allowunnamedwallet", !args.get_bool("-strictrpc", false)),
         autoload: args.get_bool("-walletautoload", true),
         keypool: keypool.unwrap_or(DEFAULT_KEYPOOL),
         leased: keypool.map_or(DEFAULT_LEASED, |size| size.min(MAX_LEASED)),
@@ -312,7 +312,7 @@ fn kept_history(args: &Args) -> Result<usize, String> {
     text.parse().map_err(|_| format!("Invalid -wallethistorycache value '{text}': use a whole number of transactions"))
 }
 
-fn amount_option(args: &Args, name: &str) -> Result<Option<Amount>, String> {
+pub(crate) fn amount_option(args: &Args, name: &str) -> Result<Option<Amount>, String> {
     let Some(text) = args.get(name).filter(|_| args.is_set(name)) else { return Ok(None) };
     let parsed = Amount::from_str_in(text.trim(), Denomination::Bitcoin);
     parsed.map(Some).map_err(|_| format!("Invalid amount for {name}=<amount>: '{text}'"))

@@ -54,7 +54,7 @@ pub use chain::{
     CompactStart, HeaderInfo, HeaderRef, HeadersError, InboundPeer, LightClients, LowWorkStep, LowWorkSync, Malformed,
     MempoolTx, PeerRules, PrivateBroadcast, PrivateTx, Received, RelayPeer, Relayed, Snapshot, TxRef, TxRelay,
 };
-pub use config::{Bind, Config, Outbound, Permissions};
+pub use config::{Bind, Config, Outbound, Permissions, RelayLimits};
 pub use handle::{ConnectionType, Handle, PeerId, PeerInfo, StartError, Whom};
 pub use message::{decode_addresses, encode_addresses};
 pub use net_addr::{Gossip, Net, NetAddr, Nets};
@@ -68,6 +68,15 @@ const LISTEN_BACKLOG: i32 = 4_096;
 /// Opens the listening sockets and starts the owner, which runs until [`Handle::shutdown`]. Call it inside a tokio
 /// runtime's context: sockets run there.
 pub fn start(config: Config, chain: Arc<dyn Chain>) -> Result<Handle, StartError> {
+    start_with_limits(config, RelayLimits::default(), chain)
+}
+
+/// [`start`], with other limits on the relay of transactions.
+pub fn start_with_limits(
+    config: Config,
+    relay_limits: RelayLimits,
+    chain: Arc<dyn Chain>,
+) -> Result<Handle, StartError> {
     let mut listeners = Vec::new();
     let mut listening = Vec::new();
     for bind in &config.binds {
@@ -81,7 +90,7 @@ pub fn start(config: Config, chain: Arc<dyn Chain>) -> Result<Handle, StartError
     let listening = Arc::new(listening);
     let inbox = Arc::new(Inbox::default());
     let handle = Handle { inbox: Arc::clone(&inbox), listening: Arc::clone(&listening), thread: Arc::default() };
-    let wiring = Wiring { inbox, runtime: tokio::runtime::Handle::current(), listeners, listening };
+    let wiring = Wiring { inbox, runtime: tokio::runtime::Handle::current(), listeners, listening, relay_limits };
     // Core names its threads so; who watches a start waits for these lines.
     for thread in ["net", "addcon", "msghand"] {
         tracing::info!("{thread} thread start");

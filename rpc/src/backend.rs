@@ -47,6 +47,21 @@ pub trait Control: Send + Sync {
         PsbtVersion::default()
     }
 
+    /// `-rpcmaxconnections`, if it is set.
+    fn max_rpc_connections(&self) -> Option<usize> {
+        None
+    }
+
+    /// The fee for 1,000 vbytes that `estimatesmartfee` gives while it has no data. Only `-dev` has one.
+    fn default_fee_estimate(&self) -> Option<bitcoin::Amount> {
+        None
+    }
+
+    /// The SHA-256 of the file of `-asmap`, in hex.
+    fn asmap_version(&self) -> Option<String> {
+        None
+    }
+
     /// Whether the chain is regtest.
     fn is_regtest(&self) -> bool;
 

@@ -1,4 +1,4 @@
-//! What programs written for Bitcoin Core 27 to 31 expect, and the linked Core has removed. `-strictrpc` turns it off.
+//! What programs written for Bitcoin Core 27 to 32 expect, and the linked Core lacks. `-strictrpc` turns it off.
 //!
 //! Sources: the notes of those releases, and the types of the `corepc-types` crate. Core itself still answers with
 //! `bip125-replaceable` and `fullrbf` under `-deprecatedrpc`, which the kernel sets when it reads the options.
@@ -6,11 +6,17 @@
 //! | module | holds |
 //! | --- | --- |
 //! | `node` | fields of the node's replies |
+//! | `fees` | `estimatesmartfee`: Core 32's options, and the estimate of `-dev` |
+//! | `sizes` | Core 32's two virtual sizes |
+//! | `params` | access to the parameters that go to Core's handlers |
 //! | `wallet` | the wallet's methods and fields |
 //! | `legacy` | the replacements of legacy-wallet methods |
 //! | `psbt` | `-walletpsbtversion` for Core's handlers, which applies under `-strictrpc` too |
 
+mod fees;
 pub(crate) mod legacy;
 pub(crate) mod node;
+mod params;
 pub(crate) mod psbt;
+mod sizes;
 pub(crate) mod wallet;

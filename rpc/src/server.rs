@@ -196,6 +196,7 @@ impl Server {
     ) -> Result<Server, StartReason> {
         let allowed = listen::allowed(&config.allow_ip)?;
         let listeners = listen::bind(&config).await?;
+        let max_connections = services.control.max_rpc_connections().unwrap_or(MAX_CONNECTIONS).min(MAX_CONNECTIONS);
         let shared = Arc::new(Shared {
             dispatcher: Dispatcher::new(services, tasks)?,
             access: Access::new(&config)?.with_roles(roles),
@@ -208,7 +209,7 @@ impl Server {
         });
         tracing::debug!(target: "http", "Starting HTTP server");
         let (closing, _) = watch::channel(false);
-        let places = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+        let places = Arc::new(Semaphore::new(max_connections));
         let mut addresses = Vec::new();
         let mut acceptors = JoinSet::new();
         for listener in listeners {
@@ -265,15 +266,16 @@ async fn accept(
     let mut connections = JoinSet::new();
     loop {
         while connections.try_join_next().is_some() {}
+        let accepted = tokio::select! {
+            accepted = listener.accept() => accepted,
+            _ = closing.wait_for(|closing| *closing) => break,
+        };
+        // Only now, so that an idle listener holds no place that another listener needs.
         let place = tokio::select! {
             place = Arc::clone(&places).acquire_owned() => place,
             _ = closing.wait_for(|closing| *closing) => break,
         };
         let Ok(place) = place else { break };
-        let accepted = tokio::select! {
-            accepted = listener.accept() => accepted,
-            _ = closing.wait_for(|closing| *closing) => break,
-        };
         match accepted {
             Ok((stream, peer)) => {
                 let _ = stream.set_nodelay(true);

@@ -3,6 +3,7 @@
 
 mod adversary;
 mod agreement;
+mod building;
 mod crash;
 mod life;
 mod manual;

@@ -10,7 +10,7 @@ use keyless_tests::machine::lacks;
 /// The exit code of `contrib/dev/run-session` on a machine without namespaces.
 const NO_NAMESPACES: i32 = 77;
 
-fn root() -> PathBuf {
+pub(crate) fn root() -> PathBuf {
     Path::new(&std::env::var_os("CARGO_MANIFEST_DIR").unwrap()).join("..")
 }
 
@@ -47,7 +47,7 @@ fn ci_runs_every_other_command_of_the_readme() {
     }
 }
 
-fn files_below(dir: &Path, kind: &str) -> Vec<PathBuf> {
+pub(crate) fn files_below(dir: &Path, kind: &str) -> Vec<PathBuf> {
     let paths = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
     let files = paths.flat_map(|path| if path.is_dir() { files_below(&path, kind) } else { vec![path] });
     files.filter(|path| path.extension().is_some_and(|extension| extension == kind)).collect()

@@ -1,6 +1,7 @@
 //! Stored data survives upgrades, housekeeping and power cuts. Real processes.
 
 mod backups;
+mod drives;
 mod exported_keys;
 mod fallback;
 mod from_bitcoind;

@@ -9,6 +9,7 @@ mod coins;
 mod descriptors;
 mod earlier_core;
 mod fees;
+mod later_core;
 mod libraries;
 mod lightning;
 mod loading;

@@ -99,6 +99,8 @@ pub enum QuorumError {
     Out { epoch: u32 },
     #[error("too many signing sessions are open. Try again when some have ended (listsigningsessions)")]
     Busy,
+    #[error("this node is shutting down. Try again after its restart, or on another member")]
+    ShuttingDown,
     #[error("the request has ended: {0}")]
     Withdrawn(Ending),
     #[error("the session was stopped")]

@@ -47,7 +47,7 @@ constexpr unsigned SECRET{ANY | ArgsManager::SENSITIVE};
 
 const Option WALLET_OPTIONS[]{
     {"-addresstype", "What type of addresses to use (\"legacy\", \"p2sh-segwit\", \"bech32\", or \"bech32m\", default: \"bech32\")", ANY},
-    {"-allowunnamedwallet", "Let createwallet take the empty name, as older releases of Bitcoin Core do. A quorum of nodes still needs a name (default: 0)", ANY},
+    {"-allowunnamedwallet", "Let createwallet take the empty name, as older releases of Bitcoin Core do. Outside regtest, a quorum of nodes still needs a name (default: 1, or 0 with -strictrpc)", ANY},
     {"-avoidpartialspends", "Group outputs by address, selecting many (possibly all) or none (default: 0)", ANY},
     {"-changetype", "What type of change to use (default: matched to the outputs of the transaction)", ANY},
     {"-consolidatefeerate=<amt>", "The maximum feerate (in BTC/kvB) at which transaction building may use more inputs than strictly necessary", ANY},
@@ -122,9 +122,19 @@ const Option COSIGNER_OPTIONS[]{
     {"-webhooktext=<url>", "Like -webhook, but send one sentence of plain text without addresses or amounts, for a push service such as ntfy. Can be used multiple times (default: off)", SECRET},
 };
 
+//! Options of Core 32, for the peer layer above this crate.
+const Option RELAY_OPTIONS[]{
+    {"-inboundrelaypercent=<n>", "The percentage of inbound connection slots that peers which ask for transactions may take, from 0 to 100 (default: 100)", ANY},
+    {"-txsendrate=<n>", "How many transactions to announce to an inbound peer per second, on average. Outbound peers get 2.5 times as many, and a long queue raises the rate (default: 14)", ANY},
+};
+
+//! Options of Core 27 to 29 that tune Berkeley DB.
+const std::vector<std::string> LEGACY_WALLET_OPTIONS{"-dblogsize", "-flushwallet", "-privdb"};
+
 const Option CONSOLE_OPTIONS[]{
+    {"-rpcmaxconnections=<n>", "How many HTTP clients are served at once, up to 2048. Further clients wait (default: 2048)", ANY},
     {"-rpcrole=<user>:<roles>", "Limit an RPC user, also in the web console, to a comma-separated list of the roles viewer, payer, approver and administrator. -rpcwhitelist can narrow a role further. Can be used multiple times. Once it is used, every user of -rpcauth needs a role or a whitelist (default: none)", ANY},
-    {"-strictrpc", "Answer RPC calls as Bitcoin Core 31.99 does, without the fields and methods that are kept for programs written for Core 27 to 31. Cannot be combined with -paytxfee (default: 0)", ANY},
+    {"-strictrpc", "Answer RPC calls as Bitcoin Core 31.99 does, without the fields and methods that are kept for programs written for Core 27 to 32. Cannot be combined with -paytxfee (default: 0)", ANY},
     {"-ui", "Serve the web console, and JSON-RPC with subscriptions at /ws, on a second port. keyless-cli -ui prints a login link (default: 1 if -uibind is set or keyless-cli -setup has turned it on, otherwise 0)", ANY},
     {"-uibind=<addr>[:port]", "Serve the web console on this IP address. An address other than loopback needs -rpcallowip, and its traffic is not encrypted without -uitlscert (default: 127.0.0.1:8337, testnet3: 18337, testnet4: 48337, signet: 38337, regtest: 18448)", ANY | ArgsManager::NETWORK_ONLY},
     {"-uiorigin=<url>", "Also serve the web console under this name, such as https://treasury.example.com, directly or behind a reverse proxy that passes the Host header on. Login links and webhooks use the first one. Can be used multiple times (default: only localhost and IP addresses)", ANY | ArgsManager::NETWORK_ONLY},
@@ -135,7 +145,7 @@ const Option CONSOLE_OPTIONS[]{
 const Option REGTEST_OPTIONS[]{
     {"-automine", "Mine a block whenever a transaction enters the mempool. Regtest only (default: 1 with -dev, otherwise 0)", ANY},
     {"-blockinterval=<seconds>", "Mine a block every this many seconds; 0 disables this. Regtest only (default: 0)", ANY},
-    {"-dev", "Start with a loaded wallet named dev that holds at least 1,000 spendable BTC, and turn on -fallbackfee, -automine and -ui unless they are set. Regtest only (default: 0)", ANY},
+    {"-dev", "Start with a loaded wallet named dev that holds at least 1,000 spendable BTC, and turn on -fallbackfee, -automine, -ui and, without -prune, -txindex unless they are set. estimatesmartfee answers with the fallback fee until it has data. Regtest only (default: 0)", ANY},
 };
 
 class KeylessWalletInit final : public WalletInitInterface
@@ -202,12 +212,42 @@ void CollectMessages()
     });
 }
 
+//! Removes the logging categories that only other releases of Core have, because the linked Core would refuse to start.
+void DropForeignLogCategories()
+{
+    std::set<std::string> dropped;
+    const auto drop_from{[&](std::map<std::string, std::vector<common::SettingsValue>>& options) {
+        for (const std::string name : {"debug", "debugexclude", "loglevel"}) {
+            const auto values{options.find(name)};
+            if (values == options.end()) continue;
+            std::erase_if(values->second, [&](const common::SettingsValue& value) {
+                const std::string& text{value.getValStr()};
+                const std::string category{text.substr(0, text.find(':'))};
+                if (category != "mining" && category != "util") return false;
+                dropped.insert("-" + name + "=" + text);
+                return true;
+            });
+            if (values->second.empty()) options.erase(values);
+        }
+    }};
+    gArgs.LockSettings([&](common::Settings& settings) {
+        drop_from(settings.command_line_options);
+        for (auto& [section, options] : settings.ro_config) drop_from(options);
+    });
+
+    for (const std::string& option : dropped) {
+        InitWarning(Untranslated(strprintf("Ignoring %s: this node has no such logging category.", option)));
+    }
+}
+
 bool ParseAll(std::vector<const char*>& argv)
 {
     SetupServerArgs(gArgs);
     for (const Option& option : ZMQ_OPTIONS) gArgs.AddArg(option.name, option.help, option.flags, OptionsCategory::ZMQ);
     for (const Option& option : CONSOLE_OPTIONS) gArgs.AddArg(option.name, option.help, option.flags, OptionsCategory::RPC);
     for (const Option& option : REGTEST_OPTIONS) gArgs.AddArg(option.name, option.help, option.flags, OptionsCategory::BLOCK_CREATION);
+    for (const Option& option : RELAY_OPTIONS) gArgs.AddArg(option.name, option.help, option.flags, OptionsCategory::NODE_RELAY);
+    gArgs.AddHiddenArgs(LEGACY_WALLET_OPTIONS);
     std::string error;
     if (!gArgs.ParseParameters(static_cast<int>(argv.size()), argv.data(), error)) {
         return InitError(Untranslated(strprintf("Error parsing command line arguments: %s", error)));
@@ -221,6 +261,10 @@ bool ParseAll(std::vector<const char*>& argv)
         }
     });
     if (auto failure{common::InitConfig(gArgs)}) return InitError(failure->message, failure->details);
+    DropForeignLogCategories();
+    for (const std::string& option : LEGACY_WALLET_OPTIONS) {
+        if (gArgs.IsArgSet(option)) InitWarning(Untranslated(strprintf("Ignoring %s: this node has no legacy wallets.", option)));
+    }
     // The part of rpc/src/compat.rs that Core's handlers can still answer themselves.
     if (!gArgs.GetBoolArg("-strictrpc", false)) {
         gArgs.LockSettings([](common::Settings& settings) {

@@ -1,6 +1,5 @@
 //! The running node: what was started, in order, and how it ends, in reverse.
 
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -296,11 +295,12 @@ impl Node {
         let on_any = p2p_options::listens_on_all_interfaces(&config.binds);
         self.kernel.find_own_addresses(on_any).map_err(|error| error.to_string())?;
         self.kernel.init_message("Starting network threads…");
-        let started = match net::start(config.clone(), chain.clone()) {
+        let limits = p2p_options::relay_limits(args);
+        let started = match net::start_with_limits(config.clone(), limits, chain.clone()) {
             Err(net::StartError::Bind { address, reason }) if p2p_options::is_optional_bind(args, address) => {
                 tracing::info!("Listening without IPv6: unable to bind to {address}{reason}");
                 config.binds.retain(|bind| bind.address != address);
-                net::start(config, chain)
+                net::start_with_limits(config, limits, chain)
             }
             other => other,
         };
@@ -368,18 +368,14 @@ impl Node {
     }
 }
 
-pub fn restriction_notice(key: &Path) -> String {
-    format!("other users had access to {}; its mode is now 0600", key.display())
-}
-
 fn log_start(args: &Args, cosigning: &CosignerOptions) {
     let fingerprint = cosigners::fingerprint(cosigning.identity.public_key());
     tracing::info!("Keyless {} on {}", env!("CARGO_PKG_VERSION"), args.chain_name());
     // In quotes, the peer ID is not replaced by the node's name.
     let quote = if cosigning.setup.names.own().is_some() { "\"" } else { "" };
     tracing::info!("co-signer {quote}{}{quote} ({fingerprint})", cosigning.identity.peer_id());
-    for key in &cosigning.restricted_keys {
-        tracing::warn!("{}", restriction_notice(key));
+    for warning in &cosigning.key_warnings {
+        tracing::warn!("{warning}");
     }
     if let (Some(quorum), false) = (&cosigning.dev_quorum, args.get_bool("-disablewallet", false)) {
         tracing::info!(

@@ -38,6 +38,10 @@ pub fn read(args: &Args, cosigning: &CosignerOptions) -> Result<RegtestOptions, 
     if dev {
         check_dev(args, cosigning)?;
         args.soft_set("-fallbackfee", FALLBACK_FEE);
+        // Payments are mined at once, so getrawtransaction would not find them in the mempool.
+        if args.get_int("-prune").unwrap_or(0) == 0 {
+            args.soft_set("-txindex", "1");
+        }
         console_implied = args.get_bool("-server", false) && !args.is_set("-uibind") && args.soft_set("-ui", "1");
     }
     Ok(RegtestOptions { dev, automine, block_interval, console_implied })

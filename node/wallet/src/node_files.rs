@@ -7,7 +7,6 @@ mod migration;
 mod wallet_volume;
 
 use std::io;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use bitcoin::Network;
@@ -112,13 +111,18 @@ impl NodeFiles {
         self.dir.join(BACKUP_SETTINGS)
     }
 
+    /// The directory of the keys, if its drive has no file modes and so cannot keep them from other users.
+    pub fn drive_without_modes(&self) -> Option<&Path> {
+        self.dir.ancestors().find(|dir| dir.is_dir()).filter(|dir| !durable::keeps_modes(dir))
+    }
+
     /// Restricts the keys that other users have access to, as after each mount under Kubernetes' `fsGroup`. Returns them.
     pub fn restrict_keys(&self) -> Result<Vec<PathBuf>, NodeFilesError> {
         let spare = self.in_network_dir();
         let mut restricted = Vec::new();
         for files in [self, &spare] {
             for path in [files.find_identity()?, files.seal_key(), files.onion_key()] {
-                if !path.metadata().is_ok_and(|found| found.is_file() && found.mode() & 0o077 != 0) {
+                if !durable::is_exposed(&path) {
                     continue;
                 }
                 match durable::make_private(&path) {

@@ -143,6 +143,22 @@ pub struct I2p {
     pub key_file: Option<PathBuf>,
 }
 
+/// Limits on the relay of transactions.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct RelayLimits {
+    /// `-txsendrate`: the average rate of announcements to an inbound peer.
+    pub txs_per_second: usize,
+    /// `-inboundrelaypercent`: the share of inbound slots for peers that ask for transactions.
+    pub inbound_percent: usize,
+}
+
+impl Default for RelayLimits {
+    fn default() -> Self {
+        Self { txs_per_second: 14, inbound_percent: 100 }
+    }
+}
+
 /// Everything the network is told at start.
 #[derive(Clone, Debug)]
 pub struct Config {

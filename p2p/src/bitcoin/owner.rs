@@ -43,6 +43,7 @@ use tokio::net::TcpListener;
 use tokio::runtime::Handle as Runtime;
 use tokio::sync::mpsc;
 
+use super::RelayLimits;
 use super::bans::Bans;
 use super::capture::Capture;
 use super::chain::{Chain, ChainEvent};
@@ -93,6 +94,7 @@ fn gone(reason: impl std::fmt::Display) -> Halt {
 
 pub(super) struct Owner {
     config: Config,
+    relay_limits: RelayLimits,
     chain: Arc<dyn Chain>,
     inbox: Arc<Inbox>,
     runtime: Runtime,
@@ -144,6 +146,7 @@ pub(super) struct Owner {
 
 /// What [`Owner`] needs besides configuration and chain.
 pub(super) struct Wiring {
+    pub(super) relay_limits: RelayLimits,
     pub(super) inbox: Arc<Inbox>,
     pub(super) runtime: Runtime,
     pub(super) listeners: Vec<TcpListener>,
@@ -171,6 +174,7 @@ impl Owner {
             dials: Dials::new(&config, started, now),
             active: config.network_active,
             config,
+            relay_limits: wiring.relay_limits,
             chain,
             inbox: wiring.inbox,
             runtime: wiring.runtime,

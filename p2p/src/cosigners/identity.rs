@@ -85,7 +85,7 @@ impl Identity {
         let mut file = fs::File::open(path).map_err(io_error)?;
         let metadata = file.metadata().map_err(io_error)?;
         let mode = metadata.permissions().mode() & 0o777;
-        if mode & 0o077 != 0 {
+        if keyless_durable::is_exposed(path) {
             return Err(IdentityError::Exposed { path: path.to_owned(), mode });
         }
         if metadata.len() != 32 {

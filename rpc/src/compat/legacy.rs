@@ -1,7 +1,10 @@
-//! The methods that only a legacy wallet had, and what replaces each.
+//! The methods that other releases of Core have, and what replaces each.
 
 use crate::backend::Services;
 use crate::error::RpcError;
+
+const NO_HARDENED_PATHS: &str =
+    "a quorum cannot derive hardened paths. For a multisig, take this wallet's xpub from gethdkeys.";
 
 /// The error for a method that is not registered. The code is always -32601, by which programs detect features.
 pub(crate) fn not_found(services: &Services, method: &str) -> RpcError {
@@ -17,7 +20,11 @@ pub(crate) fn advice(services: &Services, method: &str) -> Option<String> {
         return None;
     }
     let replacement = match method {
-        "addmultisigaddress" => "Use createmultisig, and pass its descriptor to importdescriptors.",
+        "derivehdkey" => return Some(NO_HARDENED_PATHS.to_owned()),
+        "getopenrpcinfo" | "rpc.discover" => return Some("Keyless has no OpenRPC document. Use help.".to_owned()),
+        "addmultisigaddress" => {
+            "Use createmultisig, and pass its descriptor to importdescriptors, in a watch-only wallet."
+        }
         "dumpprivkey" => "No node has a private key. Sign with signrawtransactionwithwallet or walletprocesspsbt.",
         "dumpwallet" => "Use backupwallet, or listdescriptors for the public keys.",
         "importaddress" => "Use importdescriptors with addr(ADDRESS), in a watch-only wallet.",

@@ -1,11 +1,13 @@
-//! The fields that Core has removed from the node's replies.
+//! The fields of the node's replies that other releases of Core have.
 
+use super::params::{argument, ask, parse};
+use super::{fees, sizes};
 use crate::backend::Ctx;
 use crate::error::RpcError;
 use crate::json::Value;
 
-/// Nothing is logged in these categories any more.
-const REMOVED_LOG_CATEGORIES: [&str; 2] = ["libevent", "util"];
+/// Nothing is logged in these categories of other releases.
+const FOREIGN_LOG_CATEGORIES: [&str; 3] = ["libevent", "mining", "util"];
 
 /// The start and timeout of taproot's signalling on mainnet and testnet3 (BIP341).
 const SIGNALLED: (i64, i64) = (1_619_222_400, 1_628_640_000);
@@ -16,21 +18,48 @@ const TESTNET3_TAPROOT_HEIGHT: i64 = 2_011_968;
 
 /// Runs a handler of Core's, and completes its reply.
 pub(crate) async fn call(ctx: &Ctx, method: &'static str, params: String) -> Result<String, RpcError> {
-    let text = ctx.kernel(method, params).await?;
-    if !matches!(method, "getdeploymentinfo" | "logging") || ctx.services.control.is_strict() {
-        return Ok(text);
+    let is_strict = || ctx.services.control.is_strict();
+    match method {
+        "estimatesmartfee" => fees::estimate(ctx, &params).await,
+        "getdeploymentinfo" if !is_strict() => deployments(ctx, params).await,
+        "logging" if !is_strict() => logging(ctx, &params).await,
+        "getmempoolancestors"
+        | "getmempooldescendants"
+        | "getmempoolentry"
+        | "getrawmempool"
+        | "getrawtransaction"
+        | "submitpackage"
+        | "testmempoolaccept"
+            if !is_strict() =>
+        {
+            let text = ctx.kernel(method, params.clone()).await?;
+            sizes::complete(ctx, method, &params, text).await
+        }
+        _ => ctx.kernel(method, params).await,
     }
-    let mut reply = parse(&text)?;
-    if method == "logging" {
-        for category in REMOVED_LOG_CATEGORIES {
-            reply.push(category, false);
+}
+
+async fn logging(ctx: &Ctx, params: &str) -> Result<String, RpcError> {
+    let mut params = parse(params)?;
+    for (position, name) in ["include", "exclude"].into_iter().enumerate() {
+        if let Some(Value::Arr(categories)) = argument(&mut params, position, name) {
+            categories.retain(|category| !FOREIGN_LOG_CATEGORIES.contains(&category.val_str()));
         }
-    } else {
-        let chain = parse(&ctx.kernel("getblockchaininfo", "[]".to_owned()).await?)?;
-        let height = reply.member("height").as_i64().unwrap_or_default();
-        if let Some(deployments) = reply.find_mut("deployments") {
-            deployments.push("taproot", taproot(chain.member("chain").val_str(), height));
-        }
+    }
+
+    let mut reply = parse(&ctx.kernel("logging", params.compact()).await?)?;
+    for category in FOREIGN_LOG_CATEGORIES {
+        reply.push(category, false);
+    }
+    Ok(reply.compact())
+}
+
+async fn deployments(ctx: &Ctx, params: String) -> Result<String, RpcError> {
+    let mut reply = parse(&ctx.kernel("getdeploymentinfo", params).await?)?;
+    let chain = ask(ctx, "getblockchaininfo").await?;
+    let height = reply.member("height").as_i64().unwrap_or_default();
+    if let Some(deployments) = reply.find_mut("deployments") {
+        deployments.push("taproot", taproot(chain.member("chain").val_str(), height));
     }
     Ok(reply.compact())
 }
@@ -46,10 +75,6 @@ pub(crate) async fn add_starting_heights(ctx: &Ctx, peers: &mut [Value]) -> Resu
         peer.push("startingheight", height.unwrap_or(-1));
     }
     Ok(())
-}
-
-fn parse(reply: &str) -> Result<Value, RpcError> {
-    Value::parse(reply).map_err(|error| RpcError::internal(format!("unreadable reply of the kernel: {error}")))
 }
 
 /// The deployment as of the block at `height`.

@@ -96,7 +96,9 @@ async fn getpeerinfo(ctx: Ctx, _args: Args) -> RpcResult {
 
 async fn getnetworkinfo(ctx: Ctx, _args: Args) -> RpcResult {
     let info = ctx.services.network.network_info().await?;
-    Ok(render::network(&info, ctx.services.control.deprecated_rpc_enabled("warnings")))
+    let control = &ctx.services.control;
+    let asmap_version = control.asmap_version().filter(|_| !control.is_strict());
+    Ok(render::network(&info, control.deprecated_rpc_enabled("warnings")).with_opt("asmap_version", asmap_version))
 }
 
 async fn getnettotals(ctx: Ctx, _args: Args) -> RpcResult {

@@ -48,7 +48,11 @@ pub(super) const METHODS: &[Declaration] = &[
         json("bip32derivs"),
         json("finalize")
     ]),
-    kernel("estimatesmartfee", Util, Viewer, Quick).params(params![json("conf_target"), text("estimate_mode")]),
+    kernel("estimatesmartfee", Util, Viewer, Quick).params(params![
+        json("conf_target"),
+        text("estimate_mode"),
+        json("options").ours()
+    ]),
     kernel("finalizepsbt", RawTransactions, Viewer, Quick).params(params![line("psbt"), json("extract")]),
     kernel("getblocktemplate", Mining, Administrator, Quick).params(params![json("template_request")]),
     kernel("getdescriptorinfo", Util, Viewer, Quick).params(params![text("descriptor")]),

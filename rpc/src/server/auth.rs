@@ -196,8 +196,11 @@ fn write_cookie(path: &Path, perms: Option<&str>) -> Result<String, StartReason>
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(".tmp");
     keyless_durable::replace_via(Path::new(&temporary), path, &[COOKIE_USER.as_bytes(), b":", password.as_bytes()])
-        .and_then(|()| fs::set_permissions(path, fs::Permissions::from_mode(mode)))
         .map_err(StartReason::Cookie)?;
+    // The file is its owner's already, and a drive without file modes may refuse chmod.
+    if mode != 0o600 {
+        fs::set_permissions(path, fs::Permissions::from_mode(mode)).map_err(StartReason::Cookie)?;
+    }
     info!(target: "rpc", "Generated RPC authentication cookie {}", path.display());
     Ok(password)
 }

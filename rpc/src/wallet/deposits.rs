@@ -54,7 +54,7 @@ pub struct Received {
 pub fn received(wallet: &dyn WalletHandle, txid: Txid, network: Network) -> Result<Option<Received>> {
     select::query(wallet, |ledger| {
         let tx = ledger.transaction(&txid, false)?;
-        let style = Style { network, label: None, min_depth: i64::MIN, long: false, replaceable: false };
+        let style = Style { network, label: None, min_depth: i64::MIN, long: false, replaceable: false, strict: true };
         let mut rows = Vec::new();
         entries::deposit_rows(usize::MAX, ledger, &tx, &style, |_| {}, &mut rows);
         for row in &mut rows {

@@ -22,6 +22,8 @@ pub(super) struct Style<'a> {
     pub long: bool,
     /// `bip125-replaceable` too, which Core shows with `-deprecatedrpc=bip125`.
     pub replaceable: bool,
+    /// `-strictrpc`: without Core 32's fields.
+    pub strict: bool,
 }
 
 /// A negative amount.
@@ -63,6 +65,10 @@ pub(super) fn push_transaction(out: &mut Value, tx: &WalletTx, txid: Txid, style
     }
     out.push("txid", txid);
     out.push("wtxid", tx.tx.compute_wtxid());
+    if !style.strict {
+        // The ledger keeps one witness for each txid, so it knows no other.
+        out.push("alternate_wtxids", Value::Arr(Vec::new()));
+    }
     out.push("walletconflicts", Value::arr(tx.wallet_conflicts.iter().copied()));
     out.push("mempoolconflicts", Value::arr(tx.mempool_conflicts.iter().copied()));
     out.push("time", tx.time);

@@ -34,7 +34,8 @@ pub(super) async fn listtransactions(ctx: Ctx, args: Args) -> RpcResult {
     let count = usize::try_from(count).map_err(|_| RpcError::invalid_parameter("Negative count"))?;
     let skip = usize::try_from(skip).map_err(|_| RpcError::invalid_parameter("Negative from"))?;
     let replaceable = ctx.services.control.deprecated_rpc_enabled("bip125");
-    let style = Style { network, label, min_depth: 0, long: true, replaceable };
+    let strict = ctx.services.control.is_strict();
+    let style = Style { network, label, min_depth: 0, long: true, replaceable, strict };
     let mut page = select::query(wallet.as_ref(), |ledger| {
         let (mut page, mut skip) = (Vec::new(), skip);
         let mut take = |outline: Outline<'_>| {
@@ -68,7 +69,8 @@ pub(super) async fn gettransaction(ctx: Ctx, args: Args) -> RpcResult {
     let txid = args.txid(0, "txid")?;
     let verbose = args.opt_bool(2)?.unwrap_or(false);
     let replaceable = ctx.services.control.deprecated_rpc_enabled("bip125");
-    let style = Style { network, label: None, min_depth: 0, long: false, replaceable };
+    let strict = ctx.services.control.is_strict();
+    let style = Style { network, label: None, min_depth: 0, long: false, replaceable, strict };
     let find = || {
         select::query(wallet.as_ref(), |ledger| {
             let tx = ledger.transaction(&txid, false)?;

@@ -45,7 +45,8 @@ pub(super) async fn listsinceblock(ctx: Ctx, args: Args) -> RpcResult {
     let include_change = args.opt_bool(4)?.unwrap_or(false);
     let label = if args.is_null(5) { None } else { Some(params::label(args.get(5))?) };
     let replaceable = ctx.services.control.deprecated_rpc_enabled("bip125");
-    let style = |min_depth| Style { network, label: label.as_deref(), min_depth, long: true, replaceable };
+    let strict = ctx.services.control.is_strict();
+    let style = |min_depth| Style { network, label: label.as_deref(), min_depth, long: true, replaceable, strict };
     let height = since.as_ref().map(|since| since.fork_height);
     // Asked before the list is made, so that the list covers at least these blocks.
     let cursor = height.and_then(|height| u32::try_from(height).ok()).unwrap_or(0);

@@ -148,3 +148,35 @@ fn the_default_psbt_version_applies_without_a_wallet() {
     }
     node.fail("createpsbt", json!([inputs])).assert_is(-1, "Arguments:");
 }
+
+#[test]
+fn the_rpc_port_may_follow_the_p2p_port() {
+    // Nothing reserves the port below a free one, so take two free ports that are adjacent.
+    let is_free = |port: u16| std::net::TcpListener::bind(("0.0.0.0", port)).is_ok();
+    let port = (12_000..18_000).step_by(7).find(|port| is_free(*port) && is_free(port + 1)).unwrap();
+    let node = Daemon::new(Options::keyless());
+    let config = format!("regtest=1\n[regtest]\nwhitebind=127.0.0.1:{port}\nport={port}\nrpcport={}\n", port + 1);
+    std::fs::write(node.datadir().join("bitcoin.conf"), config + "dnsseed=0\nnatpmp=0\nlistenonion=0\n").unwrap();
+    let run = |program: &str, word: &str| {
+        let datadir = format!("-datadir={}", node.datadir().display());
+        let status = std::process::Command::new(keyless_tests::daemon::built(program)).args([&datadir, word]).status();
+        status.unwrap().success()
+    };
+
+    assert!(run("keylessd", "-daemonwait"), "{}", node.log());
+    let listens = std::net::TcpStream::connect(("127.0.0.1", port)).is_ok();
+    assert!(run("keyless-cli", "stop") && listens);
+}
+
+#[test]
+fn the_advice_for_addmultisigaddress_can_be_followed() {
+    let node = funded(Options::keyless());
+    node.fail("addmultisigaddress", json!([])).assert_is(-32601, "in a watch-only wallet");
+    let key = || node.call("getaddressinfo", json!([node.call("getnewaddress", json!([]))]))["pubkey"].take();
+    let multisig = node.call("createmultisig", json!([2, [key(), key()]]));
+
+    node.call("createwallet", json!(["watch", true]));
+    let watch = node.rpc().wallet("watch");
+    watch.call("importdescriptors", json!([[{"desc": multisig["descriptor"], "timestamp": "now"}]]));
+    assert_eq!(watch.call("getaddressinfo", json!([multisig["address"]]))["ismine"], true);
+}

@@ -160,9 +160,9 @@ fn a_backup_from_a_branch_that_the_node_never_saw_finds_the_payments_of_its_chai
 }
 
 #[test]
-fn the_unnamed_wallet_is_created_only_by_option_and_loads_at_the_next_start() {
-    Daemon::start_new(Options::keyless()).fail("createwallet", json!([""])).assert_is(-8, "empty");
-    let mut node = Daemon::start_new(Options::keyless().conf("keypool=1").arg("-allowunnamedwallet"));
+fn the_unnamed_wallet_is_created_unless_the_node_is_strict_and_loads_at_the_next_start() {
+    Daemon::start_new(Options::keyless().arg("-strictrpc")).fail("createwallet", json!([""])).assert_is(-8, "empty");
+    let mut node = Daemon::start_new(Options::keyless().conf("keypool=1"));
     node.call("createwallet", json!([""]));
     node.mine(101, node.call("getnewaddress", json!([])));
     node.restart();

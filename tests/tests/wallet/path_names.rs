@@ -19,10 +19,10 @@ fn on_disk(node: &Daemon) -> Value {
     node.call("listwalletdir", json!([]))["wallets"].as_array().unwrap().iter().map(|row| row["name"].clone()).collect()
 }
 
-fn assert_pays(quorum: &Quorum, member: usize) {
+fn assert_pays(quorum: &Quorum, name: &str, member: usize) {
     let request = json!({"address": AWAY, "amount": 1, "fee_rate": 2});
     let txid = until("the payment is signed", Duration::from_secs(60), || {
-        let sent = quorum.wallet(member, NAME).try_call("sendtoaddress", request.clone());
+        let sent = quorum.wallet(member, name).try_call("sendtoaddress", request.clone());
         sent.inspect_err(|error| println!("not yet: {error}")).ok()
     });
     quorum.members[member].call("getmempoolentry", json!([txid]));
@@ -30,25 +30,34 @@ fn assert_pays(quorum: &Quorum, member: usize) {
 
 #[test]
 fn a_wallet_with_a_slash_pays_after_a_restart_and_after_a_restore() {
+    pays_after_a_restart_and_after_a_restore(NAME);
+}
+
+#[test]
+fn the_unnamed_wallet_pays_after_a_restart_and_after_a_restore() {
+    pays_after_a_restart_and_after_a_restore("");
+}
+
+fn pays_after_a_restart_and_after_a_restore(name: &str) {
     let mut quorum = quorum();
-    quorum.create_wallet(NAME);
-    let address = quorum.wallet(0, NAME).call("getnewaddress", json!([]));
+    quorum.create_wallet(name);
+    let address = quorum.wallet(0, name).call("getnewaddress", json!([]));
     quorum.members[0].call("generatetoaddress", json!([103, address]));
     quorum.sync_blocks();
     quorum.members[1].restart();
     quorum.wait_connected(1);
-    assert_eq!(on_disk(&quorum.members[1]), json!([NAME]));
-    assert_pays(&quorum, 1);
+    assert_eq!(on_disk(&quorum.members[1]), json!([name]));
+    assert_pays(&quorum, name, 1);
 
     let member = &quorum.members[1];
     let backup = member.datadir().join("share.bak");
     member.call("backupwallet", json!([backup]));
-    member.call("deleteshare", json!([NAME, NAME, true]));
+    member.call("deleteshare", json!([name, name, true]));
     assert_eq!(on_disk(member), json!([]));
-    member.call("restorewallet", json!({"wallet_name": NAME, "backup_file": backup, "force": true}));
+    member.call("restorewallet", json!({"wallet_name": name, "backup_file": backup, "force": true}));
     quorum.members[1].restart();
     quorum.wait_connected(1);
-    assert_pays(&quorum, 0);
+    assert_pays(&quorum, name, 0);
 }
 
 #[test]

@@ -193,3 +193,18 @@ fn other_networks_and_conflicting_options_are_refused() {
     let said = String::from_utf8(node.cli(&built("keyless-cli"), words).stderr).unwrap();
     assert!(said.contains("faucet works only on regtest"), "{said}");
 }
+
+#[test]
+fn a_dev_node_finds_its_mined_payments_and_estimates_the_fallback_fee() {
+    let dev = || Options::keyless().conf("keypool=1").arg("-dev").arg("-ui=0");
+    let node = Daemon::start_new(dev().arg("-fallbackfee=0.0003"));
+    for method in ["sendtoaddress", "faucet"] {
+        let txid = node.call(method, json!([super::earlier_core::AWAY, 2]));
+        assert!(node.call("getrawtransaction", json!([txid, true]))["confirmations"].as_i64() >= Some(1));
+    }
+    let estimate = node.call("estimatesmartfee", json!([6]));
+    assert_eq!((estimate["feerate"].as_f64(), estimate.get("errors")), (Some(0.0003), None));
+
+    assert_eq!(Daemon::start_new(dev().arg("-prune=550")).call("getindexinfo", json!([])), json!({}));
+    assert_eq!(Daemon::start_new(Options::keyless()).call("estimatesmartfee", json!([6])).get("feerate"), None);
+}

@@ -1,5 +1,6 @@
 //! Durable file writes. A replaced file holds either its old or its new contents after a crash.
 
+mod modes;
 mod unsynced;
 
 use std::fs;
@@ -8,6 +9,7 @@ use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 
+pub use modes::{is_exposed, keeps_modes};
 pub use unsynced::{Waiver, is_unsynced};
 
 /// Suffix of a file that is still being written. Not `.part`, which has its own meaning beside a wallet.
@@ -16,9 +18,13 @@ const UNFINISHED: &str = ".unfinished";
 /// Serializes replacements: concurrent ones of the same file would share a temporary file.
 static REPLACING: Mutex<()> = Mutex::new(());
 
+fn parent_of(path: &Path) -> &Path {
+    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}
+
 /// Syncs the directory that contains a file.
 pub fn sync_parent(path: &Path) -> io::Result<()> {
-    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let parent = parent_of(path);
     if is_unsynced(parent) {
         return Ok(());
     }
@@ -116,16 +122,39 @@ fn fill_and_rename(temporary: &Path, path: &Path, fill: impl FnOnce(&fs::File) -
 /// Creates a file that is complete or absent after a crash, or fails with `AlreadyExists`. Each concurrent writer needs its own
 /// temporary file, in the same directory.
 pub fn create_via(temporary: &Path, path: &Path, parts: &[&[u8]]) -> io::Result<()> {
-    // A hard link fails where a rename would replace another writer's file.
-    let linked = write_contents(temporary, contents_of(parts)).and_then(|()| fs::hard_link(temporary, path));
-    let removed = fs::remove_file(temporary);
-    linked.and(removed)?;
+    let created = write_contents(temporary, contents_of(parts)).and_then(|()| move_unless_taken(temporary, path));
+    if created.is_err() {
+        let _ = fs::remove_file(temporary);
+    }
+    created?;
     sync_parent(path)
+}
+
+fn move_unless_taken(from: &Path, to: &Path) -> io::Result<()> {
+    // A hard link fails where a rename would replace another writer's file.
+    match fs::hard_link(from, to) {
+        Ok(()) => fs::remove_file(from),
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Err(error),
+        // FAT and some shared folders have no hard links.
+        Err(_) => rename_unless_taken(from, to),
+    }
+}
+
+/// Writers take turns by a lock on the directory.
+fn rename_unless_taken(from: &Path, to: &Path) -> io::Result<()> {
+    let directory = fs::File::open(parent_of(to))?;
+    directory.lock()?;
+
+    match fs::symlink_metadata(to) {
+        Ok(_) => Err(io::ErrorKind::AlreadyExists.into()),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => fs::rename(from, to),
+        Err(error) => Err(error),
+    }
 }
 
 /// Restricts a file to this user, if it exists. Another user's file is replaced with a copy.
 pub fn make_private(path: &Path) -> io::Result<()> {
-    if !fs::metadata(path).is_ok_and(|found| found.is_file() && found.permissions().mode() & 0o077 != 0) {
+    if !is_exposed(path) {
         return Ok(());
     }
     fs::set_permissions(path, fs::Permissions::from_mode(0o600)).or_else(|_| replace(path, &[&fs::read(path)?]))
@@ -163,6 +192,22 @@ mod tests {
         assert_eq!(create_via(&temporary, &key, &[b"second"]).unwrap_err().kind(), io::ErrorKind::AlreadyExists);
         assert_eq!(fs::read(&key).unwrap(), b"first");
         assert!(!temporary.exists());
+    }
+
+    #[test]
+    fn without_hard_links_only_one_writer_creates_the_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let key = dir.path().join("key");
+        let create = |writer: u8| {
+            let temporary = dir.path().join(writer.to_string());
+            fs::write(&temporary, [writer]).unwrap();
+            rename_unless_taken(&temporary, &key).ok().map(|()| writer)
+        };
+        let winners: Vec<u8> = std::thread::scope(|scope| {
+            let writers: Vec<_> = (0..16).map(|writer| scope.spawn(move || create(writer))).collect();
+            writers.into_iter().filter_map(|writer| writer.join().unwrap()).collect()
+        });
+        assert_eq!(fs::read(&key).unwrap(), winners);
     }
 
     #[test]

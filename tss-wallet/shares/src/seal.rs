@@ -8,7 +8,6 @@
 use std::fmt;
 use std::fs;
 use std::io::{self, Read};
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -140,7 +139,7 @@ impl SealKey {
         let failed = |error| SealError::Io { path: path.to_owned(), error };
         let refused = |what| SealError::KeyFile { path: path.to_owned(), what };
         let mut file = fs::File::open(path).map_err(failed)?;
-        if file.metadata().map_err(failed)?.mode() & 0o077 != 0 {
+        if keyless_durable::is_exposed(path) {
             return Err(refused("can be read by others. Run chmod 600 on it"));
         }
         let mut bytes = Zeroizing::new(Vec::with_capacity(33));
@@ -292,6 +291,8 @@ pub fn open(key: &SealKey, context: &SealContext<'_>, sealed: &[u8]) -> Result<Z
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, clippy::panic)]
+    use std::os::unix::fs::MetadataExt;
+
     use super::*;
 
     const WALLET: WalletId = WalletId([1; 32]);

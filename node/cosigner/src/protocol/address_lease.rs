@@ -264,7 +264,7 @@ async fn ask(
 ) -> Result<bool, QuorumError> {
     let header = cx.peers.fresh_header(share_state.wallet(), share_state.epoch());
     let info = cx.session_info(&header, SessionKind::Lease, cx.me());
-    let inbox = cx.sessions.open_own(info, cx.settings.signing_timeout).await.map_err(|_| QuorumError::Busy)?;
+    let inbox = cx.sessions.open_own(info, cx.settings.signing_timeout).await?;
     let excluded = share_state.excluded();
     let asked = share_state.members().iter().copied().filter(|member| !excluded.contains(member));
     let channel = Session::new(cx.peers, header, inbox, asked);

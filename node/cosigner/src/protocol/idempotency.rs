@@ -289,7 +289,7 @@ impl<'a> KeyLease<'a> {
         self.heard_of.insert(cx.me(), own.heard_of);
         let header = cx.peers.fresh_header(share_state.wallet(), share_state.epoch());
         let info = cx.transport().session_info(&header, SessionKind::Lease, cx.me());
-        let inbox = cx.sessions.open_own(info, cx.settings.signing_timeout).await.map_err(|_| QuorumError::Busy)?;
+        let inbox = cx.sessions.open_own(info, cx.settings.signing_timeout).await?;
         let excluded = share_state.excluded();
         let channel =
             Session::new(cx.peers, header, inbox, share_state.others().filter(|member| !excluded.contains(member)));

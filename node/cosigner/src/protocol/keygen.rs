@@ -122,7 +122,7 @@ async fn coordinate(
     let header = SessionHeader { wallet, epoch: Epoch(0), session };
     let mut info = cx.transport().session_info(&header, SessionKind::KeyGeneration, cx.me());
     info.signers = roster.members().to_vec();
-    let inbox = cx.sessions.open(info).map_err(|_| QuorumError::Busy)?;
+    let inbox = cx.sessions.open(info)?;
     let channel = Session::new(cx.peers, header, inbox, roster.members().iter().copied()).for_ceremony();
     let result: Result<_, QuorumError> = async {
         let parts = preflight(cx.transport(), &channel, roster, invitation).await?;

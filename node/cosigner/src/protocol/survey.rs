@@ -78,7 +78,7 @@ pub(crate) async fn ask(
 ) -> Result<Survey, QuorumError> {
     let info = cx.session_info(&header, SessionKind::Probe, cx.me());
     let timeout = timeout.within(cx.settings.signing_timeout);
-    let inbox = cx.sessions.open_own(info, timeout.work).await.map_err(|_| QuorumError::Busy)?;
+    let inbox = cx.sessions.open_own(info, timeout.work).await?;
     let channel = Session::new(cx.peers, header, inbox, how.union(keys).copied());
     let deadline = channel.deadline(timeout);
     let mut surveyed = Survey::default();

@@ -20,6 +20,7 @@ use tokio::time::timeout_at;
 use tss_wallet::{MemberId, SessionId, WalletId};
 
 use crate::env::Instant;
+use crate::error::QuorumError;
 use crate::session::admission::rate::{ByteQuota, MEMBER_BYTES};
 use crate::session::table::early::EarlyFrames;
 use crate::session::table::ended::EndedSessions;
@@ -405,6 +406,15 @@ impl Drop for Inbox {
         self.ids.iter().for_each(|id| table.end(id));
         drop(table);
         self.sessions.shared.closed.notify_waiters();
+    }
+}
+
+impl From<OpenError> for QuorumError {
+    fn from(error: OpenError) -> Self {
+        match error {
+            OpenError::TooMany | OpenError::Twice => Self::Busy,
+            OpenError::Stopping => Self::ShuttingDown,
+        }
     }
 }
 

@@ -1,25 +1,28 @@
 //! The names of quorum wallets, and the directory in which a member keeps the share of each.
 //!
 //! A name can come from a peer, so it is never followed as a path. A plain name is a directory in the wallets directory. A
-//! name with a `/` is escaped into one directory name in [`PATHS`]: `a/b` is in `keyless-paths/a%2Fb`.
+//! name with a `/` is escaped into one directory name in [`PATHS`]: `a/b` is in `keyless-paths/a%2Fb`. The empty name is the path
+//! of the wallets directory itself, and is escaped as `%`.
 
 use std::path::{Path, PathBuf};
 
 /// The subdirectory of the wallets directory that holds the shares of wallets whose names are paths.
 pub const PATHS: &str = "keyless-paths";
+/// The escaped empty name. In any other escaped name, two hex digits follow each `%`.
+const UNNAMED: &str = "%";
 /// Longest name of a directory, in bytes.
 const MAX_DIRECTORY_BYTES: usize = 255;
 
 /// Whether a wallet's name is a path, and not a single directory name.
 pub fn is_path(name: &str) -> bool {
-    name.contains('/')
+    name.is_empty() || name.contains('/')
 }
 
 /// Whether a quorum wallet can have this name: a normalized path, as in Core, that fits into one directory name.
 pub fn is_safe_name(name: &str) -> bool {
     let inner = name.strip_prefix('/').unwrap_or(name);
     let inner = inner.strip_suffix('/').unwrap_or(inner);
-    let is_normalized = inner.split('/').all(|component| !matches!(component, "" | "." | ".."));
+    let is_normalized = name.is_empty() || inner.split('/').all(|component| !matches!(component, "" | "." | ".."));
     let bytes = if is_path(name) { escape(name).len() } else { name.len() };
     is_normalized && bytes <= MAX_DIRECTORY_BYTES && name != PATHS && !name.chars().any(char::is_control)
 }
@@ -31,11 +34,17 @@ pub fn share_dir(wallets: &Path, name: &str) -> PathBuf {
 
 /// The name of the wallet that a directory in [`PATHS`] belongs to.
 pub fn of_directory(directory: &str) -> Option<String> {
+    if directory == UNNAMED {
+        return Some(String::new());
+    }
     let name = directory.replace("%2F", "/").replace("%25", "%");
     (is_path(&name) && escape(&name) == directory).then_some(name)
 }
 
 fn escape(name: &str) -> String {
+    if name.is_empty() {
+        return UNNAMED.to_owned();
+    }
     name.replace('%', "%25").replace('/', "%2F")
 }
 
@@ -66,7 +75,7 @@ mod tests {
         let (plain, path) = ("x".repeat(255), format!("a/{}", "x".repeat(251)));
         assert!(is_safe_name(&plain) && is_safe_name(&path));
         let (plain, path) = (plain + "x", path + "x");
-        for name in ["", ".", "..", "/", "//", "../w", "a/../../w", "a//b", "./w", "a\nb", PATHS, &plain, &path] {
+        for name in [".", "..", "/", "//", "../w", "a/../../w", "a//b", "./w", "a\nb", PATHS, &plain, &path] {
             assert!(!is_safe_name(name), "{name}");
         }
     }

@@ -35,6 +35,10 @@ pub enum VerificationError {
         escape_controls(.0)
     )]
     UnsafeName(String),
+    #[error(
+        "Outside regtest, a wallet of a quorum of nodes needs a name, by which its operators approve and restore it"
+    )]
+    Unnamed,
     #[error("Failed to create database path '{0}'. Database already exists.")]
     AlreadyExists(PathBuf),
     #[error(
@@ -117,7 +121,10 @@ pub(crate) fn check_name(options: &WalletOptions, name: &str) -> Result<(), Veri
 }
 
 /// Rejects the names that the other members of a networked quorum would refuse.
-pub(crate) fn check_shared_name(name: &str) -> Result<(), VerificationError> {
+pub(crate) fn check_shared_name(name: &str, network: bitcoin::Network) -> Result<(), VerificationError> {
+    if name.is_empty() && network != bitcoin::Network::Regtest {
+        return Err(VerificationError::Unnamed);
+    }
     let is_safe = keygen::is_safe_name(name) && !name.contains(is_display_control);
     if is_safe { Ok(()) } else { Err(VerificationError::UnsafeName(name.to_owned())) }
 }

@@ -367,7 +367,7 @@ impl Creator<'_> {
     fn has_no_quorum(&self, request: &CreateWallet) -> bool {
         let is_allowed = self.chain.network() != Network::Bitcoin || self.options.experimental_tss;
         let has_cosigners = if self.member.is_networked() {
-            check_shared_name(&request.name).is_ok()
+            check_shared_name(&request.name, self.chain.network()).is_ok()
         } else {
             self.member.devquorum().is_some()
         };
@@ -378,7 +378,7 @@ impl Creator<'_> {
         check_name(self.options, &request.name)?;
         let networked = !self.has_no_quorum(request) && self.member.is_networked();
         if networked {
-            check_shared_name(&request.name)?;
+            check_shared_name(&request.name, self.chain.network())?;
         }
         if request.passphrase.is_some() {
             if request.disable_private_keys {

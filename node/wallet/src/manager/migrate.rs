@@ -206,7 +206,7 @@ impl Migrator<'_> {
         core: &CoreWallet,
     ) -> Result<(Arc<LoadedWallet>, Vec<String>), MigrateError> {
         let name = reservation.name.as_str();
-        if self.loader.member.is_networked() && !keygen::is_safe_name(name) {
+        if self.loader.member.is_networked() && (name.is_empty() || !keygen::is_safe_name(name)) {
             return Err(MigrateError::NeedsName(file.display().to_string()));
         }
         let node = self.loader.node;

@@ -147,7 +147,8 @@ impl Restorer<'_> {
     /// Restores a wallet from a backup.
     pub(crate) async fn restore(&self, request: &RestoreWallet) -> Result<LoadOutcome, RestoreError> {
         let name = request.name.as_str();
-        if name.is_empty() {
+        // A share keeps the name that the other members know.
+        if name.is_empty() && !(self.options.allow_unnamed && archive::holds_share(&request.file)) {
             return Err(RestoreError::EmptyName);
         }
         if !request.file.exists() {
@@ -216,7 +217,7 @@ impl Restorer<'_> {
         let facts = directory::stored_invitation(&share.db).map_err(|error| unusable(dir, error))?;
         let original_name = facts.map(|(_, facts)| facts.name).filter(|name| *name != request.name);
         if original_name.is_some() {
-            check_shared_name(&request.name)?;
+            check_shared_name(&request.name, self.chain.network())?;
         }
         check_passphrase(dir, &share, request)?;
         forfeit_addresses(&share.db).map_err(|error| unusable(dir, ArchiveError::from(error)))?;

@@ -35,9 +35,14 @@ impl NodeFiles {
             let spare = self.network_dir.join(IDENTITY);
             fs::remove_file(&spare).map_err(io_error(&spare))?;
         }
+
+        // On a drive without file modes, other users could read the spare keys.
+        let keeps_spare = durable::keeps_modes(&self.network_dir);
         for name in KEYS {
             copy_if_missing(name, &self.network_dir, &self.dir)?;
-            copy_if_missing(name, &self.dir, &self.network_dir)?;
+            if keeps_spare {
+                copy_if_missing(name, &self.dir, &self.network_dir)?;
+            }
             if self.differs(name) {
                 self.warn_of_unused(name);
             }

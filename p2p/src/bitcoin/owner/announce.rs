@@ -20,7 +20,6 @@ use crate::bitcoin::permissions::Permissions;
 const MAX_BLOCKS_TO_ANNOUNCE: usize = 8;
 const INBOUND_INVENTORY_INTERVAL: Duration = Duration::from_secs(5);
 const OUTBOUND_INVENTORY_INTERVAL: Duration = Duration::from_secs(2);
-const INVENTORY_TARGET: usize = 14 * 5;
 const INVENTORY_MAX: usize = 1_000;
 
 /// When inbound peers next hear of transactions, by our address and their network (Core's `NextInvToInbounds`).
@@ -159,7 +158,8 @@ impl Owner {
                 }
             }
         }
-        let mut room = (INVENTORY_TARGET + txs.to_send.len() / 1_000 * 5).min(INVENTORY_MAX);
+        let target = self.relay_limits.txs_per_second * INBOUND_INVENTORY_INTERVAL.as_secs() as usize;
+        let mut room = (target + txs.to_send.len() / 1_000 * 5).min(INVENTORY_MAX.max(target));
         // The whole queue is sorted only if the peer's filters refuse most of the best candidates.
         for candidates in [4 * room, txs.to_send.len()] {
             if room == 0 || txs.to_send.is_empty() {

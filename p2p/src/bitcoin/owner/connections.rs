@@ -89,7 +89,7 @@ impl Owner {
             tracing::debug!(target: "net", "connection from {remote} dropped (discouraged)");
             return;
         }
-        if inbound >= room && !self.evict_one() {
+        if inbound >= room && !self.evict_one(Peer::is_inbound) {
             tracing::debug!(
                 target: "net",
                 "failed to find an eviction candidate - connection dropped (full)"
@@ -184,9 +184,24 @@ impl Owner {
         tracing::debug!(target: "net", "Cleared nodestate for peer={}", peer.id);
     }
 
-    fn evict_one(&mut self) -> bool {
+    /// Keeps to `-inboundrelaypercent` after `peer` may have asked for transactions: evicts another such peer, or this one.
+    pub(super) fn limit_inbound_relay(&mut self, peer: &Peer) -> super::Step {
+        let takes_slot = |peer: &Peer| peer.is_inbound() && peer.txs.as_ref().is_some_and(|txs| txs.wanted);
+        if self.relay_limits.inbound_percent >= 100 || !takes_slot(peer) {
+            return Ok(());
+        }
+
+        let slots = self.config.max_inbound() * self.relay_limits.inbound_percent / 100;
+        let others = self.peers.values().filter(|other| takes_slot(other)).count();
+        if others < slots || self.evict_one(takes_slot) {
+            return Ok(());
+        }
+        Err(super::gone(format!("no inbound slot for transaction relay, {}", peer.disconnecting())))
+    }
+
+    fn evict_one(&mut self, is_candidate: fn(&Peer) -> bool) -> bool {
         let inbound: Vec<InboundPeer> =
-            self.peers.values().filter(|peer| peer.is_inbound()).map(|peer| self.candidate(peer)).collect();
+            self.peers.values().filter(|peer| is_candidate(peer)).map(|peer| self.candidate(peer)).collect();
         let Some(victim) = self.chain.choose_to_evict(&inbound) else { return false };
         self.with_peer(victim, |_, peer| {
             Err(super::gone(format!("selected {} connection for eviction, {}", peer.kind.name(), peer.disconnecting())))

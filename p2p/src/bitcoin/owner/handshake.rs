@@ -142,6 +142,7 @@ impl Owner {
             self.send_version(peer);
         }
         self.take_version(peer, &theirs, services, version);
+        self.limit_inbound_relay(peer)?;
         if peer.is_private() {
             return self.answer_private_version(peer, theirs.relay);
         }

@@ -127,7 +127,7 @@ impl Owner {
                 }
             }
         }
-        Ok(())
+        self.limit_inbound_relay(peer)
     }
 
     /// A `getdata` for a block as the peer's filter sees it; without a filter there is no answer.

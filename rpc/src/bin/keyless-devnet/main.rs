@@ -24,6 +24,7 @@ mod configure;
 mod cosigners;
 mod devnet;
 mod files;
+mod first_call;
 mod member;
 mod node_options;
 mod placeholders;

@@ -26,15 +26,15 @@ pub enum Route {
 
 /// What a call's options and configuration file say about its node.
 #[derive(Default, PartialEq)]
-struct Named {
+pub struct Named {
     datadir: Option<PathBuf>,
     /// `None` for this machine.
-    host: Option<String>,
-    port: Option<String>,
+    pub host: Option<String>,
+    pub port: Option<String>,
 }
 
 impl Named {
-    fn read(options: &[String], datadir: Option<PathBuf>, reads_default_config: bool) -> Self {
+    pub fn read(options: &[String], datadir: Option<PathBuf>, reads_default_config: bool) -> Self {
         let file = match node_options::value(options, "conf") {
             Some(file) => Some(datadir.clone().unwrap_or_default().join(file)),
             None => datadir.as_ref().filter(|_| reads_default_config).map(|dir| dir.join("bitcoin.conf")),
@@ -96,13 +96,13 @@ pub fn member_in(devnet: &Devnet, datadir: &Path) -> Option<Member> {
 pub fn route(devnet: &Devnet, options: &[String]) -> Result<Route> {
     let first = devnet.first_member();
     let files = first.script_files();
-    let script_node = files.node();
+    let script_node = files.started_node();
     // Once the script runs several nodes, a call without a data directory means the default one.
     let default_datadir = || Some(resolved(&std::env::home_dir()?.join(".bitcoin")));
     let datadir = node_options::datadir(options).or_else(|| cookie_datadir(options));
     let has_several = script_node.is_some() && files.outsider_program().is_symlink();
     let datadir = datadir.or_else(|| has_several.then(default_datadir)?);
-    let is_script_nodes = script_node.as_ref().is_some_and(|node| Some(&node.datadir) == datadir.as_ref());
+    let is_script_nodes = files.node().is_some_and(|node| Some(&node.datadir) == datadir.as_ref());
     let by_dir =
         if is_script_nodes { Some(first.clone()) } else { datadir.as_ref().and_then(|dir| member_in(devnet, dir)) };
     // A member's port is known, and its command line may have overridden its file.

@@ -15,7 +15,7 @@ use crate::command_line::UpRequest;
 use crate::devnet::{DIR_VARIABLE, Devnet, Location};
 use crate::files::cannot;
 use crate::member::{SCRIPT_VARIABLE, wait_up_to};
-use crate::{Result, complain, process, stand_in, up};
+use crate::{Result, complain, first_call, process, stand_in, up};
 
 /// As a shell reports them.
 const NOT_EXECUTABLE: u8 = 126;
@@ -103,6 +103,9 @@ fn repeat_warnings(devnet: &Devnet) {
     }
     if warnings.len() > MAX_WARNINGS {
         complain(&format!("keyless-devnet: there were {} more warnings.", warnings.len() - MAX_WARNINGS));
+    }
+    if let Some(note) = first_call::skipped_start_note(devnet) {
+        complain(&format!("keyless-devnet: {note}"));
     }
 }
 

@@ -38,7 +38,7 @@ impl ScriptNode {
         self.setting("rpcport").unwrap_or_else(|| DEFAULT_RPC_PORT.to_owned())
     }
 
-    fn config_file(&self) -> PathBuf {
+    pub fn config_file(&self) -> PathBuf {
         self.datadir.join(node_options::value(&self.options, "conf").unwrap_or("bitcoin.conf"))
     }
 
@@ -108,6 +108,26 @@ impl ScriptFiles {
         self.dir.join("node.json")
     }
 
+    /// Exists once the script has called member 1. It holds that call's method.
+    pub fn first_call(&self) -> PathBuf {
+        self.dir.join("first-call")
+    }
+
+    /// Exists while the member has the script's configuration although the script has not run `bitcoind`.
+    pub fn adoption_marker(&self) -> PathBuf {
+        self.dir.join("adopted")
+    }
+
+    /// A data directory for a script that names a login, but no directory.
+    pub fn spare_datadir(&self) -> PathBuf {
+        self.dir.join("data")
+    }
+
+    /// The node, if the script itself has started it.
+    pub fn started_node(&self) -> Option<ScriptNode> {
+        self.node().filter(|_| !self.adoption_marker().exists())
+    }
+
     pub fn node(&self) -> Option<ScriptNode> {
         serde_json::from_slice(&fs::read(self.record()).ok()?).ok()
     }
@@ -135,7 +155,8 @@ impl ScriptFiles {
     /// Removes the link from the script's data directory. The member next starts with its own configuration.
     pub fn detach(&self) -> Result<()> {
         self.node().map_or(Ok(()), |node| self.unlink(&node.datadir))?;
-        remove(&self.record())
+        remove(&self.record())?;
+        remove(&self.adoption_marker())
     }
 
     /// Forgets the script's further nodes and its warnings, for the next script.

@@ -13,7 +13,7 @@ use crate::files::{cannot, create_private_dir, remove, write_link, write_whole};
 use crate::member::{self, Member, wait_for, wait_up_to};
 use crate::node_options::{self, CONNECTION, REGTEST, is_one_of};
 use crate::route::{self, Route};
-use crate::{Result, complain, cosigners, process, up};
+use crate::{Result, complain, cosigners, first_call, process, up};
 
 const NODE_NAMES: [&str; 2] = ["bitcoind", "keylessd"];
 const CLIENT_NAMES: [&str; 2] = ["bitcoin-cli", "keyless-cli"];
@@ -95,7 +95,7 @@ fn node_command(devnet: &mut Devnet, options: Vec<String>) -> Result<Command> {
     let first = devnet.first_member();
     let files = first.script_files();
     let has_data = files.is_linked_from(&datadir) && first.has_identity();
-    match files.node() {
+    match files.started_node() {
         None => member::stop(std::slice::from_ref(&first))?,
         Some(earlier) if !has_data && earlier.is_deleted() => {
             up::start_afresh(devnet)?;
@@ -146,7 +146,7 @@ fn named_member_command(member: &Member, mut options: Vec<String>) -> Result<Com
     }
     let files = member.script_files();
     // The script does not know that member 1 runs already.
-    if member.number == 1 && files.node().is_none() {
+    if member.number == 1 && files.started_node().is_none() {
         member::stop(std::slice::from_ref(member))?;
     }
     let mut command = member.own_node_command()?;
@@ -174,6 +174,8 @@ fn call(devnet: &Devnet, mut client: Command, mut options: Vec<String>, rest: &[
         Route::Member(member) => {
             if member.number != first.number {
                 wait_for_start(devnet, &member)?;
+            } else if first_call::adopt_configuration(devnet, &typed, rest.first())? {
+                wait_for_start(devnet, &first)?;
             }
             member.connection()
         }

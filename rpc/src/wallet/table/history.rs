@@ -31,6 +31,8 @@ const TRANSACTION: &[Field] = &[
     boolean("trusted", "If unconfirmed: whether its outputs count toward the balance.").optional(),
     hex("txid", "The transaction ID."),
     hex("wtxid", "The transaction's hash with its witnesses."),
+    hexes("alternate_wtxids", "Without -strictrpc. Empty, because the wallet keeps one witness for each txid.")
+        .optional(),
     hexes("walletconflicts", "Wallet transactions that spend one of the same coins."),
     hexes("mempoolconflicts", "Mempool transactions that conflict with it or with one of its ancestors."),
     number("time", "The time under which the wallet files it (Unix time)."),

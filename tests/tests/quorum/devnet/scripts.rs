@@ -161,3 +161,28 @@ fn a_signal_ends_the_script_before_the_quorum_and_earlier_data_is_left_alone() {
     devnet.assert_leaves_only(&[".bitcoin"]);
     assert_eq!(fs::read_dir(earlier).unwrap().count(), 1);
 }
+
+#[test]
+fn a_script_that_starts_its_node_unless_one_runs_gets_its_configuration() {
+    let script = r#"
+        mkdir .bitcoin
+        printf '%s\n' regtest=1 uacomment=mine [regtest] listen=0 rpcport=$PORT rpcuser=app rpcpassword=test > .bitcoin/bitcoin.conf
+        bitcoin-cli getblockcount >&2 || { bitcoind -daemonwait >&2; echo started; }
+        "$CLIENT" -regtest -noconf -rpcport=$PORT -rpcuser=app -rpcpassword=test getnetworkinfo | grep -q mine
+        bitcoin-cli createwallet '' >&2
+        bitcoin-cli getquoruminfo | grep -q bob"#;
+    let advice = "keyless-devnet stop alice";
+    for follows_advice in [false, true] {
+        let devnet = Devnet::new();
+        let first_line = if follows_advice { advice } else { "true" };
+        let mut run = devnet.script("--members 2", &format!("{first_line} >&2{script}"));
+        run.env("PORT", free_port().to_string()).env("CLIENT", keyless_tests::daemon::built("keyless-cli"));
+        let output = run.output().unwrap();
+
+        let errors = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{errors}");
+        assert_eq!(output.stdout == b"started\n", follows_advice);
+        assert_eq!(errors.contains(&format!("begin it with: {advice}")), !follows_advice, "{errors}");
+        assert!(!devnet.0.path().join(".bitcoin/regtest").is_symlink());
+    }
+}

@@ -234,7 +234,7 @@ async fn attempt(
     let mut info = cx.transport().session_info(&header, SessionKind::Reshare, cx.me());
     let participants = params.participants();
     info.signers.clone_from(&participants);
-    let inbox = cx.sessions.open_own(info, cx.settings.signing_timeout).await.map_err(|_| QuorumError::Busy)?;
+    let inbox = cx.sessions.open_own(info, cx.settings.signing_timeout).await.map_err(QuorumError::from)?;
     let channel = Session::new(cx.peers, header, inbox, participants).for_reshare();
     imports::allow_transfer(&channel, &params, &imports);
     let extra_time = imports::reply_time(&proposal, &imports);

@@ -100,8 +100,7 @@ async fn holders(
     let mut holders = BTreeSet::new();
     for member in members.into_iter().filter(|member| cx.peers.is_online(member)) {
         let header = cx.peers.fresh_header(NO_WALLET, Epoch(0));
-        let inbox =
-            cx.sessions.open(cx.session_info(&header, SessionKind::Probe, cx.me())).map_err(|_| QuorumError::Busy)?;
+        let inbox = cx.sessions.open(cx.session_info(&header, SessionKind::Probe, cx.me()))?;
         let channel = Session::new(cx.peers, header, inbox, [member]);
         let mut gather = Gather::send(&channel, &Message::AskRepair { name: name.to_owned(), lost: Some(member) });
         let reply = gather

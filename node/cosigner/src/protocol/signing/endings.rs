@@ -54,7 +54,11 @@ pub fn final_ending(share_state: &EpochState, error: &QuorumError) -> Option<End
                 share_state.members().len().saturating_sub(missing.0.iter().filter(|missing| is_out(missing)).count());
             left < usize::from(share_state.threshold())
         }
-        QuorumError::Locked | QuorumError::Busy | QuorumError::CoinTaken(_) | QuorumError::Stale { .. } => false,
+        QuorumError::Locked
+        | QuorumError::Busy
+        | QuorumError::ShuttingDown
+        | QuorumError::CoinTaken(_)
+        | QuorumError::Stale { .. } => false,
         _ => true,
     };
     is_final.then(|| denial(error).unwrap_or_else(|| Ending::Failed(error.to_string())))

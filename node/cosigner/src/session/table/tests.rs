@@ -215,4 +215,5 @@ async fn stopping_ends_sessions_and_refuses_new_ones() {
     let (stopped, ()) = tokio::join!(waiter, sessions.stop_all(None, Duration::from_secs(5)));
     assert!(stopped);
     assert_eq!(sessions.open(info(1, 9)).err(), Some(OpenError::Stopping));
+    assert!(matches!(OpenError::Stopping.into(), crate::error::QuorumError::ShuttingDown));
 }

@@ -317,7 +317,9 @@ impl Classify for MembershipError {
 impl Classify for VerificationError {
     fn classify(&self) -> Option<Cause> {
         match self {
-            Self::NodeFile(_) | Self::UnsafeName(_) | Self::Occupied { .. } => Some(Reason::InvalidArgument.into()),
+            Self::NodeFile(_) | Self::UnsafeName(_) | Self::Unnamed | Self::Occupied { .. } => {
+                Some(Reason::InvalidArgument.into())
+            }
             Self::NewerFormat { .. } => Some(Reason::UpgradeNeeded.into()),
             Self::Embedded(_) => Some(Reason::Failed.into()),
             _ => None,

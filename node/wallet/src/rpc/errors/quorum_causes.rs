@@ -46,7 +46,7 @@ pub(super) fn of_error(error: &QuorumError) -> Option<Cause> {
         QuorumError::Stale { .. } => Reason::ShareOutdated,
         QuorumError::Overtaken { .. } => Reason::Superseded,
         QuorumError::Out { .. } => Reason::NoShare,
-        QuorumError::Busy => Reason::Busy,
+        QuorumError::Busy | QuorumError::ShuttingDown => Reason::Busy,
         QuorumError::Stopped => Reason::Aborted,
         QuorumError::Storage(_) => Reason::StorageFailed,
         QuorumError::Internal(_) => Reason::Failed,

@@ -124,7 +124,7 @@ impl Request<'_> {
     pub(super) async fn open_channel(&self, members: Vec<MemberId>) -> Result<Session<'_>, QuorumError> {
         let header = self.cx.peers.fresh_header(self.share_state.wallet(), self.share_state.epoch());
         let inbox = self.cx.sessions.open_own(self.session_info(&header), self.time).await;
-        let channel = Session::new(self.cx.peers, header, inbox.map_err(|_| QuorumError::Busy)?, members);
+        let channel = Session::new(self.cx.peers, header, inbox?, members);
         channel.allow_transfer(self.transfer_limit());
         Ok(channel)
     }

@@ -76,7 +76,7 @@ impl Request<'_> {
         let internal = |error: SignError| QuorumError::Internal(error.to_string());
         let machine = Roast::for_any_key(self.share()?, self.checked.items.clone()).map_err(internal)?;
         let home = self.cx.peers.fresh_session();
-        let inbox = self.cx.sessions.open_own(self.info(home), self.time).await.map_err(|_| QuorumError::Busy)?;
+        let inbox = self.cx.sessions.open_own(self.info(home), self.time).await?;
         let channels = Attempts::new(self.cx.peers, self.share_state.public(), home, inbox);
         let mut run = Run {
             request: self,

@@ -124,7 +124,7 @@ impl Request<'_> {
         signers.sort_unstable();
         let mut info = self.session_info(&header);
         info.signers = members_of(share_state, &signers);
-        let inbox = cx.sessions.open_own(info, self.time).await.map_err(|_| Failure::Final(QuorumError::Busy))?;
+        let inbox = cx.sessions.open_own(info, self.time).await.map_err(|error| Failure::Final(error.into()))?;
         let channel = Session::new(cx.peers, header, inbox, partners.iter().copied());
         let result = self.drive(&channel, signers, allowed, selection).await;
         self.allow_for_transfer(channel.transfer_time());

@@ -1,0 +1,54 @@
+//! `estimatesmartfee` with Core 32's `options` and `estimator`, and with the estimate of `-dev`.
+
+use super::params::{ask, parse, positional, take};
+use crate::amount;
+use crate::backend::Ctx;
+use crate::error::RpcError;
+use crate::json::Value;
+
+/// The only estimator of the linked Core.
+const BLOCK_POLICY: &str = "block_policy";
+
+pub(super) async fn estimate(ctx: &Ctx, params: &str) -> Result<String, RpcError> {
+    let control = &ctx.services.control;
+    let mut params = parse(params)?;
+    let names_estimator = !control.is_strict() && is_automatic(&take_options(&mut params))?;
+    let mut reply = parse(&ctx.kernel("estimatesmartfee", params.compact()).await?)?;
+
+    if reply.find("feerate").is_some() {
+        return Ok(reply.with_opt("estimator", names_estimator.then_some(BLOCK_POLICY)).compact());
+    }
+    if let Some(default) = control.default_fee_estimate() {
+        // Like Core's estimates, it is enough for the mempool, and for no fewer than two blocks.
+        let minimum = amount::from_value(ask(ctx, "getmempoolinfo").await?.member("mempoolminfee"))?;
+        let blocks = reply.member("blocks").as_i64().unwrap_or_default().max(2);
+        reply = Value::obj().with("feerate", default.max(minimum)).with("blocks", blocks);
+    }
+    Ok(reply.compact())
+}
+
+/// Removes the third argument, which the linked Core would refuse.
+fn take_options(params: &mut Value) -> Value {
+    if let Some(options) = take(params, "options") {
+        return options;
+    }
+    positional(params).filter(|values| values.len() == 3).and_then(Vec::pop).unwrap_or(Value::Null)
+}
+
+/// Whether the options leave the choice of the estimator to the node.
+fn is_automatic(options: &Value) -> Result<bool, RpcError> {
+    if !options.is_null() && options.as_obj().is_none() {
+        let kind = options.type_name();
+        return Err(RpcError::type_error(format!("JSON value of type {kind} is not of expected type object")));
+    }
+    let estimator = options.member("fee_rate_estimator");
+    match estimator.as_str() {
+        None if estimator.is_null() => Ok(true),
+        Some("auto") => Ok(true),
+        Some(BLOCK_POLICY) => Ok(false),
+        _ => Err(RpcError::invalid_parameter(format!(
+            "This node has no fee_rate_estimator {}. Use \"auto\" or \"{BLOCK_POLICY}\".",
+            estimator.compact()
+        ))),
+    }
+}
