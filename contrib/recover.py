@@ -132,7 +132,22 @@ def read_leaf(path: str, wallet: bytes, rows: dict[int, dict[bytes, bytes]]) -> 
 
 
 def ask_secret(question: str) -> str:
-    return getpass.getpass(question) if sys.stdin.isatty() else input()
+    try:
+        return getpass.getpass(question) if sys.stdin.isatty() else input()
+    except EOFError:
+        return ""
+
+
+class StaysSealed(Exception):
+    """A share's passphrase is wrong, or was not given."""
+
+
+def read_imports(row: Postcard) -> tuple[dict[bytes, list[bytes]], list[bytes]]:
+    """The end of the row active/public, from its signatures on: each imported key's public shares, and the records."""
+    row.fixed(65), row.fixed(96)
+    if row.tell() == len(row.getvalue()):
+        return {}, []
+    return dict(row.each(lambda: (row.read(33), row.fixed(33)))), row.each(row.blob)
 
 
 def read_member(path: str, files: dict[bytes, bytes], rows: dict[int, dict[bytes, bytes]], unsealed: dict[bytes, bytes]) -> Member:
@@ -143,10 +158,8 @@ def read_member(path: str, files: dict[bytes, bytes], rows: dict[int, dict[bytes
     roots = [(row.read(33), row.read(32)) for _ in range(2)]
     public_shares = {key: row.fixed(33) for key, _ in roots}
     row.read(32)
-    public, _signatures, _consents = row.getvalue()[: row.tell()], row.fixed(65), row.fixed(96)
-    has_imports = row.tell() < len(row.getvalue())
-    imported = dict(row.each(lambda: (row.read(33), row.fixed(33)))) if has_imports else {}
-    records = row.each(row.blob) if has_imports else []
+    public = row.getvalue()[: row.tell()]
+    imported, records = read_imports(row)
 
     header, ciphertext = rows[1][b"active/share"][:57], rows[1][b"active/share"][57:]
     if unsealed:
@@ -175,10 +188,10 @@ def read_member(path: str, files: dict[bytes, bytes], rows: dict[int, dict[bytes
         birth_time, extra = invitation.number(), EXTRA_ADDRESSES_PER_MEMBER * min(len(members), 8)
         index, leaf = position + 1, read_leaf(path, wallet, rows)
         return Member(public, network == 0, threshold, roots, records, birth_time, leased, index, shares, extra, rows[2], leaf)
-    sys.exit(f"{path}: the share does not open. Is the passphrase right?")
+    raise StaysSealed(f"{path}: the share does not open. Is the passphrase right?")
 
 
-def read_backup(path: str, data: bytes, unsealed: dict[bytes, bytes]) -> list[Member]:
+def read_parts(path: str, data: bytes) -> list[tuple[bytes, dict[bytes, bytes], dict[int, dict[bytes, bytes]]]]:
     if data[:8] not in (b"KLBACK01", b"KLBACK02") or sha256(data[40:]) != data[8:40]:
         sys.exit(f"{path}: this is no Keyless backup, or a damaged one")
     body = Postcard(data[40:])
@@ -191,6 +204,11 @@ def read_backup(path: str, data: bytes, unsealed: dict[bytes, bytes]) -> list[Me
         sys.exit(f"{path}: a newer Keyless wrote it. Use the recover.py of that release")
     if b"active/public" not in parts[0][2][1]:
         sys.exit(f"{path}: it holds no key share")
+    return parts
+
+
+def read_backup(path: str, data: bytes, unsealed: dict[bytes, bytes]) -> list[Member]:
+    parts = read_parts(path, data)
     return [read_member(path, files, rows, unsealed if len(parts) == 1 else {}) for _, files, rows in parts]
 
 
@@ -209,22 +227,50 @@ class Encrypted:
     share: bytes
 
 
-def ask_recovery_key(folder: str) -> PrivateKey:
+def fingerprint(key: PrivateKey) -> bytes:
+    return sha256(bytes(key.public_key))[:8]
+
+
+def key_of_words(text: str, wanted: set[bytes]) -> "PrivateKey | None":
+    """The wanted key that differs from the words in at most one. A question mark stands for an illegible word."""
     try:
         from mnemonic import Mnemonic
     except ImportError:
         sys.exit("the words need BIP39's word list. Install python3-mnemonic, or run: pip install mnemonic")
-    english = Mnemonic("english")
-    words = [english.expand_word(word) for word in re.findall("[a-z]+", ask_secret(f"The 24 words for {folder}: ").lower())]
-    if len(words) != 24 or not english.check(" ".join(words)):
-        sys.exit(f"{folder}: these are not the 24 words of a recovery key. Compare them with the paper")
-    return PrivateKey(bytes(english.to_entropy(words)))
+    index_of = {word[:4]: index for index, word in enumerate(Mnemonic("english").wordlist)}
+    typed = [index_of.get(word[:4], 0) for word in re.findall("[a-z?]+", text.lower())]
+    if len(typed) not in (23, 24):
+        return None
+
+    for position in range(24):
+        others = typed[:position] + [0] + typed[position + len(typed) - 23 :]
+        known = sum(index << 11 * (23 - at) for at, index in enumerate(others))
+        for index in range(2048):
+            bits = (known | index << 11 * (23 - position)).to_bytes(33, "big")
+            if sha256(bits[:32])[0] == bits[32] and fingerprint(PrivateKey(bits[:32])) in wanted:
+                return PrivateKey(bits[:32])
+    return None
+
+
+def ask_keys(folders: dict[str, dict[Path, bytes]]) -> dict[bytes, PrivateKey]:
+    """Asks for one key of each folder, and then for the further keys of shared folders and of replaced words."""
+    wanted = {key for files in folders.values() for key in files.values()}
+    questions = [(folder, set(files.values())) for folder, files in folders.items() if files]
+    questions += [(folder, {key}) for folder, among in questions for key in sorted(among) if len(among) > 1]
+    keys: dict[bytes, PrivateKey] = {}
+    for folder, among in questions:
+        names = " or ".join(key.hex(" ", 2) for key in sorted(among))
+        while not among & keys.keys() and (text := ask_secret(f"The 24 words for {folder}, key {names} (Enter skips): ")):
+            key = key_of_words(text, wanted)
+            if key is None:
+                sys.exit(f"{folder}: these words open no backup there. Compare them with the paper of that folder's operator")
+            keys[fingerprint(key)] = key
+    return keys
 
 
 def open_encrypted(path: Path, key: PrivateKey) -> Encrypted:
     with path.open("rb") as file:
-        if file.read(16) != b"KLCRYPT1" + sha256(bytes(key.public_key))[:8]:
-            raise CryptoError("it is encrypted to another recovery key, or in another format")
+        file.seek(16)
         box = Postcard(SealedBox(key).decrypt(file.read(int.from_bytes(file.read(4), "big"))))
         stream_start = file.tell()
     stream_key, wallet, name, member = box.read(32), box.read(32), box.blob().decode(), box.read(32)
@@ -245,34 +291,91 @@ def decrypt_stream(backup: Encrypted) -> bytes:
     return b"".join(messages)
 
 
-def read_folder(folder: str) -> list[Encrypted]:
-    """The intact backups that the operator's words open."""
-    key, backups = ask_recovery_key(folder), []
-    for path in sorted(Path(folder).glob("*.enc")):
+def list_folder(folder: str) -> dict[Path, bytes]:
+    """The encrypted backups, each with the fingerprint of its recovery key."""
+    files = {}
+    for path in sorted(filter(Path.is_file, Path(folder).glob("[!.]*.[eE][nN][cC]"))):
+        with path.open("rb") as file:
+            start = file.read(16)
+        if len(start) == 16 and start.startswith(b"KLCRYPT1"):
+            files[path] = start[8:]
+        else:
+            print(f"{path} is left out, because it is damaged or of a newer Keyless", file=sys.stderr)
+    return files
+
+
+def open_folders(paths: list[str]) -> list[Encrypted]:
+    """The backups whose box the words open, the newest first."""
+    folders = {folder: list_folder(folder) for folder in paths}
+    keys = ask_keys(folders)
+    backups = []
+    for path, key in (entry for files in folders.values() for entry in files.items()):
         try:
-            backup = open_encrypted(path, key)
-            decrypt_stream(backup)
-            backups.append(backup)
-        except CryptoError as error:
-            print(f"{path} is left out, because it is damaged or another key's ({error})", file=sys.stderr)
-    return backups or sys.exit(f"{folder}: these words open no backup there. Use the words of that folder's operator")
+            backups.append(open_encrypted(path, keys[key]))
+        except (CryptoError, KeyError):
+            print(f"{path} is left out, because it is damaged or another key's", file=sys.stderr)
+    return sorted(backups, key=lambda backup: (backup.epoch, backup.created), reverse=True)
 
 
-def read_folders(folders: list[str]) -> list[tuple[str, list[Member]]]:
-    """For each wallet, its name and the members' newest backups of the latest epoch that enough of them have, if there is one."""
-    backups = [backup for folder in folders for backup in read_folder(folder)]
-    shares = {(backup.statement, backup.member): backup.share for backup in backups if backup.share}
-    epochs: dict[bytes, dict[bytes, Encrypted]] = {}
-    for backup in sorted(backups, key=lambda backup: (backup.epoch, backup.created)):
-        epochs.setdefault(backup.statement, {})[backup.member] = backup
-    wallets = {one.wallet: list(found.values()) for found in epochs.values() for one in found.values() if len(found) >= one.threshold}
+def first_intact(backups: list[Encrypted]) -> bytes:
+    for backup in backups:
+        try:
+            return decrypt_stream(backup)
+        except CryptoError:
+            print(f"{backup.path} is damaged, so only its share is used", file=sys.stderr)
+    return b""
 
-    def read(backup: Encrypted) -> list[Member]:
-        share = shares.get((backup.statement, backup.member))
-        return read_backup(str(backup.path), decrypt_stream(backup), {backup.member: share} if share else {})
 
-    names = {backup.wallet: backup.name for backup in backups}
-    return [(name, [member for backup in wallets.get(wallet, []) for member in read(backup)]) for wallet, name in names.items()]
+def read_sharing(backups: list[Encrypted]) -> list[Member]:
+    """The members of one epoch, or none if they are too few. Asks only for the passphrases that it needs."""
+    threshold = backups[0].threshold
+    shares = {backup.member: backup.share for backup in backups if backup.share}
+    holders = sorted({backup.member for backup in backups}, key=lambda member: member not in shares)
+    contents = {member: first_intact([backup for backup in backups if backup.member == member]) for member in holders}
+    # Any member's file has the public data that goes with the share from a damaged file's box.
+    spare = max(contents.values(), key=len)
+
+    members: list[Member] = []
+    for member in holders:
+        path = next(str(backup.path) for backup in backups if backup.member == member)
+        try:
+            if member in shares and spare:
+                members += read_backup(path, contents[member] or spare, {member: shares[member]})
+            elif contents[member] and len(members) < threshold <= len(holders):
+                members += read_backup(path, contents[member], {})
+        except StaysSealed as error:
+            print(error, file=sys.stderr)
+    return members if len(members) >= threshold else []
+
+
+def later_imports(backups: list[Encrypted], members: list[Member]) -> list[str]:
+    """The descriptors that the wallet's newest backup has, and the recovered epoch lacks."""
+    row = Postcard(read_parts(str(backups[0].path), first_intact(backups))[0][2][1][b"active/public"])
+    row.read(32), row.number(), row.number(), row.number(), row.fixed(32), row.blob(), row.fixed(32)
+    row.read(2 * 65), row.fixed(33), row.fixed(33), row.read(32)
+    imported, records = read_imports(row)
+    if imported.keys() <= members[0].shares.keys():
+        return []
+    return [Postcard(record[1:]).blob().decode() for record in records if record not in members[0].records]
+
+
+def read_folders(folders: list[str]) -> tuple[list[tuple[str, list[Member]]], list[str]]:
+    """Each wallet's name and the members of its latest epoch that can be recovered, if any. Also names the keys left out."""
+    everything = open_folders(folders)
+    named, left_out = [], []
+    for wallet in dict.fromkeys(backup.wallet for backup in everything):
+        backups = [backup for backup in everything if backup.wallet == wallet]
+        statements = dict.fromkeys(backup.statement for backup in backups)
+        sharings = (read_sharing([backup for backup in backups if backup.statement == statement]) for statement in statements)
+        members: list[Member] = next(filter(None, sharings), [])
+        named.append((backups[0].name, members))
+
+        if members and (descriptors := later_imports(backups, members)):
+            current = {backup.member for backup in backups if backup.statement == backups[0].statement and backup.share}
+            behind = sorted({str(backup.path.parent) for backup in backups if backup.member not in current})
+            left_out.append(f"The export lacks the imported keys {descriptors}: {behind} has no usable backup of epoch "
+                            f"{backups[0].epoch}. Add a newer copy or another folder, or use the keys' originals.")
+    return named, left_out
 
 
 def read_files(paths: list[str]) -> list[Member]:
@@ -376,7 +479,7 @@ def main() -> None:
     if len(sys.argv) < 3:
         sys.exit(__doc__)
     inputs = sys.argv[2:]
-    named = read_folders(inputs) if all(map(os.path.isdir, inputs)) else [("", read_files(inputs))]
+    named, left_out = read_folders(inputs) if all(map(os.path.isdir, inputs)) else ([("", read_files(inputs))], [])
     wallets = [backups for _, backups in named if backups]
     if not wallets:
         sys.exit("no wallet has enough backups. Add another operator's folder")
@@ -393,11 +496,13 @@ def main() -> None:
             print(f"Balance at the time of the backup (block {height}): {sum(amounts) / 1e8:.8f} BTC, pending and immature included.")
     print('Move the coins as the guide "If Keyless is gone" says. Destroy the file only when getbalances shows nothing left.')
     if missing := [name for name, backups in named if not backups]:
-        sys.exit(f"The export lacks the wallets {missing}: too few folders have a backup of the same epoch. Add another folder.")
+        left_out.append(f"The export lacks the wallets {missing}: too few folders have a backup of the same epoch. Add another folder.")
+    if left_out:
+        sys.exit("\n".join(left_out))
 
 
 if __name__ == "__main__":
     try:
         main()
-    except OSError as error:
+    except (OSError, StaysSealed) as error:
         sys.exit(str(error))

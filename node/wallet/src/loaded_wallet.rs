@@ -14,6 +14,7 @@ use crate::address_pool::AddressPool;
 use crate::backup::Backup;
 use crate::backup::automatic::AutomaticBackup;
 use crate::backup::checkpoint::Checkpoint;
+use crate::backup::folder::Folder;
 use crate::broadcast::Broadcaster;
 use crate::catch_up::CatchUp;
 use crate::chain_sync::ChainSync;
@@ -49,6 +50,7 @@ pub(crate) struct NodeServices {
     /// Whether the node answers calls.
     pub is_serving: Arc<AtomicBool>,
     pub lineage: Arc<Lineage>,
+    pub backup_folder: Arc<Folder>,
 }
 
 /// One loaded wallet.
@@ -78,7 +80,7 @@ pub struct LoadedWallet {
 
 impl LoadedWallet {
     pub(crate) fn new(node: &NodeServices, name: &str, db: Arc<WalletDb>, wallet: Wallet, keys: Option<Keys>) -> Self {
-        let NodeServices { options, chain, env, feed, is_serving, lineage } = node.clone();
+        let NodeServices { options, chain, env, feed, is_serving, lineage, backup_folder } = node.clone();
         let is_share = matches!(keys, Some(Keys { quorum: Quorum::Network(_), .. }));
         let waiver = if is_share { None } else { options.waive_syncs(&options.wallet_dir(name)).map(Arc::new) };
         let ledger = Arc::new(SharedLedger::new(
@@ -146,7 +148,7 @@ impl LoadedWallet {
             passphrase: Arc::new(Passphrase::new(ledger.clone(), quorum.clone(), chain, env.clone())),
             policy: PolicyControl::new(ledger.clone(), quorum.clone(), signer.clone()),
             membership: Membership::new(ledger.clone(), quorum.clone()),
-            automatic_backup: Arc::new(AutomaticBackup::new(backup.clone())),
+            automatic_backup: Arc::new(AutomaticBackup::of_loaded(backup.clone(), backup_folder)),
             checkpoint: Checkpoint::new(backup.clone(), node.chain.network()),
             backup,
             ledger,

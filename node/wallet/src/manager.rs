@@ -44,6 +44,8 @@ use parking_lot::Mutex;
 use tokio::time::timeout;
 use tss_wallet::wallet::Wallet;
 
+use crate::backup::folder::Folder;
+use crate::backup::unloaded::UnloadedBackups;
 use crate::broadcast::evidence::MemberView;
 use crate::broadcast::gate::{Initiator, Verdict};
 use crate::chain_view::ChainView;
@@ -95,6 +97,7 @@ pub struct WalletManager {
     pub(crate) registry: Registry,
     pub(crate) member: LocalMember,
     pub(crate) startup: StartupList,
+    pub(crate) unloaded_backups: UnloadedBackups,
     /// The tasks that apply the chain events and do the periodic work.
     tasks: Mutex<Vec<Task<()>>>,
     /// All background work, the co-signers' included.
@@ -127,11 +130,13 @@ impl WalletManager {
         let options = Arc::new(options);
         let background = Arc::new(Tracked::new(env.spawner));
         let env = Environment { spawner: background.clone(), ..env };
+        let backup_folder = Arc::new(Folder::default());
         Ok(Arc::new_cyclic(|this| Self {
             registry: Registry::default(),
             member: LocalMember::new(options.clone(), chain.clone(), env.clone()),
             startup: StartupList::new(chain.clone(), options.unnamed_by_default),
             prune_lock: NodeLock::new(chain.clone()),
+            unloaded_backups: UnloadedBackups::new(options.clone(), backup_folder.clone(), env.clone()),
             node: NodeServices {
                 options,
                 chain,
@@ -139,6 +144,7 @@ impl WalletManager {
                 feed: ChainFeed::default(),
                 is_serving: Arc::default(),
                 lineage: Arc::default(),
+                backup_folder,
             },
             tasks: Mutex::default(),
             background,
@@ -235,9 +241,19 @@ impl WalletManager {
                 let Some(manager) = this.upgrade() else { return feed.close() };
                 manager.registry.all().into_iter().for_each(|wallet| wallet.maintain());
                 manager.update_prune_locks();
-                manager.node.options.files.remove_abandoned_backups();
+                manager.maintain_backups();
             }
         })
+    }
+
+    fn maintain_backups(&self) {
+        if let Some(cosigner) = self.member.core() {
+            let mut names = Vec::from_iter(cosigner.states().iter().map(|state| state.name().to_owned()));
+            names.retain(|name| !self.registry.is_in_use(name));
+            self.unloaded_backups.maintain(cosigner, names);
+        }
+        self.node.options.files.remove_abandoned_backups();
+        self.node.options.files.copy_backup_settings();
     }
 
     fn update_prune_locks(&self) {
@@ -435,6 +451,7 @@ impl WalletManager {
         let this = Arc::clone(self);
         let ended = self.node.env.spawn(async move || {
             this.prune_lock.begin_shutdown();
+            this.unloaded_backups.close().await;
             if let Some(cosigner) = this.member.core() {
                 cosigner.stop().await;
             }

@@ -13,6 +13,7 @@ use tss_wallet::policy::{Action, Rule};
 use tss_wallet::wallet::keychain::{AddressType, Branch, ChainId};
 
 use crate::address_pool::{AddressPool, PoolError};
+use crate::backup::automatic::AutomaticBackup;
 use crate::backup::last_backup;
 use crate::database::DatabaseError;
 use crate::ledger::SharedLedger;
@@ -101,12 +102,14 @@ pub(crate) fn retire(
     old: &Keys,
     old_ledger: Option<&SharedLedger>,
     successor: &Destination<'_>,
+    automatic: &AutomaticBackup,
 ) -> Result<Retired, RetirementError> {
     let (name, new) = (successor.ledger.name(), successor.share_state.as_ref());
     if new.enforcer().policy().policy.is_none() {
         return Err(RetirementError::NoPolicy(name.to_owned()));
     }
-    if !last_backup::is_verified(new) {
+    // A backup by hand counts too, so that a failed folder does not hold up an urgent move.
+    if !automatic.is_verified(new) && !last_backup::is_verified(new) {
         return Err(RetirementError::NoBackup(name.to_owned()));
     }
     store(old, Some((name, new)))?;

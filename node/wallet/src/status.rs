@@ -1,5 +1,6 @@
 //! What RPC, `/ready` and the metrics show of a wallet's health, and the wallet's other metrics.
 
+use keyless_api::quorum::Restored;
 use keyless_cosigner::protocol::{requests, status};
 use keyless_cosigner::wire::refusal::peer_name;
 use keyless_rpc::wallet::backend::{Health, QuorumStatus, WarningKind};
@@ -19,9 +20,10 @@ use crate::quorum::Keys;
 use crate::{health, warnings};
 
 /// Asks the other online members about their shares, and compares this member's with them.
-pub(crate) async fn quorum_status(keys: &Keys) -> QuorumStatus {
+pub(crate) async fn quorum_status(keys: &Keys, automatic: &AutomaticBackup) -> QuorumStatus {
     let (core, share_state) = (keys.quorum.core(), &keys.share_state);
     status::renew(core.transport(), share_state).await;
+    automatic.look().await;
     let Members { mut refusals, reported, is_behind, is_removed, .. } = Members::of(keys, None);
     refusals.remove(&core.me());
     let epochs = reported.iter().filter_map(|(member, report)| Some((peer_name(member), u64::from(report.epoch?.0))));
@@ -30,8 +32,16 @@ pub(crate) async fn quorum_status(keys: &Keys) -> QuorumStatus {
         epochs: epochs.collect(),
         behind: is_behind,
         removed: is_removed,
-        backup_verified: last_backup::is_verified(share_state),
+        backup_verified: automatic.is_verified(share_state),
     }
+}
+
+/// How far the share is from a restore.
+pub(crate) fn restore_state(Keys { share_state, .. }: &Keys) -> Option<Restored> {
+    if share_state.enforcer().is_forced(share_state.epoch()) {
+        return Some(Restored::Forced);
+    }
+    share_state.is_unconfirmed().then_some(Restored::Unconfirmed)
 }
 
 /// Why this member would refuse to sign, if it would.

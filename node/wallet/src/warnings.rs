@@ -57,7 +57,7 @@ pub(crate) fn of_wallet(
     warnings.extend(limits::warnings(keys, pool));
     warnings.extend(key_changes::warnings(keys));
     warnings.extend(automatic.warnings());
-    warnings.extend(backup(share_state, automatic.has_recovery_key()));
+    warnings.extend(backup(share_state, automatic));
     warnings.extend(paper::warning(share_state));
     warnings.extend(sets::warnings(keys));
     warnings
@@ -173,18 +173,19 @@ fn without_guarantees(member: &MemberId) -> Warning {
     self_reported(WarningKind::MemberOutdated, member, predicate)
 }
 
-fn backup(share_state: &EpochState, has_recovery_key: bool) -> Option<Warning> {
+fn backup(share_state: &EpochState, automatic: &AutomaticBackup) -> Option<Warning> {
     const UNVERIFIED: &str = "The last backup of this member's share is not verified.";
     const UNLOCK: &[&str] = &["-stdinwalletpassphrase", "walletpassphrase", "86400"];
     let unverified = || {
         let warning = Warning::new(WarningKind::BackupUnverified, UNVERIFIED.to_owned());
-        if has_recovery_key {
+        if automatic.has_recovery_key() {
             let warning = warning.explain(" The node verifies it once the share is unlocked.");
             return warning.with_step(Some(("Unlock the share", UNLOCK)));
         }
         warning.advise(" Run verifysharebackup")
     };
-    last_backup::warning(share_state).or_else(|| (!last_backup::is_verified(share_state)).then(unverified))
+    last_backup::warning(share_state)
+        .or_else(|| (!automatic.is_pending() && !automatic.is_verified(share_state)).then(unverified))
 }
 
 /// Another member chooses the text.

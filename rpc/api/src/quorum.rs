@@ -30,8 +30,11 @@ pub struct QuorumInfo {
     pub behind: bool,
     /// Whether the quorum continues without this member. deleteshare then erases its share.
     pub removed: bool,
-    /// Whether this node has unsealed a backup of this member's current epoch and passphrase, for verifysharebackup or
-    /// -backupdir.
+    /// Present after a restore: "unconfirmed" while the share waits for other members to confirm its epoch, and "forced"
+    /// from a restore by force until the shares change.
+    pub restored: Option<Restored>,
+    /// Whether this node has unsealed a backup of this member's current epoch and passphrase. An automatic backup counts
+    /// only while it is intact in its folder. Without a recovery key, one that verifysharebackup has checked counts too.
     pub backup_verified: bool,
     /// The automatic backup that holds the current share, if there is one.
     pub backup_file: Option<String>,
@@ -379,4 +382,19 @@ impl crate::Query for LacksPredecessor {
 pub struct Relative {
     pub name: String,
     pub is_predecessor: bool,
+}
+
+#[result]
+pub enum Restored {
+    Forced,
+    #[default]
+    #[serde(other)]
+    Unconfirmed,
+}
+
+/// How far this member's share is from a restore.
+pub struct RestoreState;
+
+impl crate::Query for RestoreState {
+    type Reply = Option<Restored>;
 }

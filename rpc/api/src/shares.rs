@@ -138,6 +138,20 @@ pub struct BackupSettings {
     pub settings_file: String,
     /// The directory for temporary files, which each start empties.
     pub scratch_directory: String,
+    /// The automatic backups of the shares whose wallets are not loaded.
+    pub unloaded: IfAny<UnloadedBackup>,
+}
+
+#[result]
+pub struct UnloadedBackup {
+    /// The wallet's name.
+    pub wallet: String,
+    /// The file that holds the current share, if there is one.
+    pub backup_file: Option<String>,
+    /// Whether that file's share was unsealed and checked. If not, load the wallet and unlock it.
+    pub backup_verified: bool,
+    /// Why the folder gets no backup, if that is so.
+    pub failure: Option<String>,
 }
 
 /// How the names of decrypted backups in [`BackupSettings::scratch_directory`] begin. The node deletes one that is not locked.

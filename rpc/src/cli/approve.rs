@@ -52,18 +52,19 @@ fn answer(node: &Node<'_>, request: &Request) -> Result<Answer, CliError> {
         Some(label) => confirm_or_skip(&format!("{label}?"))?,
         None => confirm(&format!("{}?", view.purpose.reject_label()))?.then_some(false),
     };
-    let (method, answer) = match is_approval {
-        Some(true) => ("approvesigning", Answer::Approved),
-        Some(false) => ("rejectsigning", Answer::Rejected),
-        None => return Ok(Answer::Postponed),
-    };
+    is_approval.map_or(Ok(Answer::Postponed), |is_approval| submit(node, request, is_approval))
+}
+
+fn submit(node: &Node<'_>, request: &Request, is_approval: bool) -> Result<Answer, CliError> {
+    let (method, answer) =
+        if is_approval { ("approvesigning", Answer::Approved) } else { ("rejectsigning", Answer::Rejected) };
     let Some(result) = node.submit_own::<Answered>(method, Value::arr([&request.id]))? else {
         return Ok(Answer::Failed);
     };
     if result.asked_again {
         return self::answer(node, request);
     }
-    say(&view.answered(answer == Answer::Approved));
+    say(&View::of_request(request).answered(is_approval));
     Ok(answer)
 }
 
@@ -74,12 +75,12 @@ pub fn answer_new(
     asked: &mut Vec<String>,
     status: &mut StatusLine,
 ) -> Result<(), CliError> {
-    for request in node.approvals()? {
-        if kinds.contains(&request.kind.as_str()) && !asked.contains(&request.id) {
-            status.clear();
-            answer(node, &request)?;
-            asked.push(request.id);
-        }
+    let mut requests = node.approvals()?;
+    requests.retain(|request| kinds.contains(&request.kind.as_str()) && !asked.contains(&request.id));
+    asked.extend(requests.iter().map(|request| request.id.clone()));
+    if !requests.is_empty() {
+        status.clear();
+        answer_each(node, requests)?;
     }
     Ok(())
 }
@@ -96,12 +97,50 @@ fn answer_all(node: &Node<'_>) -> Result<bool, CliError> {
             say(&format!("  {}", node.command("-setup")));
         }
     }
+    answer_each(node, requests)
+}
+
+/// Returns whether the node took every answer.
+fn answer_each(node: &Node<'_>, mut requests: Vec<Request>) -> Result<bool, CliError> {
     let mut recorded = true;
-    for request in &requests {
+    while let Some(first) = requests.first().cloned() {
+        let mut group =
+            Vec::from_iter(requests.extract_if(.., |other| other.id == first.id || is_same_change(&first, other)));
+        group.dedup_by(|one, other| one.id == other.id);
         // An earlier answer, here or on another member, may have settled it.
-        if node.approvals()?.iter().any(|pending| pending.id == request.id) {
-            recorded &= answer(node, request)? != Answer::Failed;
-        }
+        let pending = node.approvals()?;
+        group.retain(|request| pending.iter().any(|pending| pending.id == request.id));
+        recorded &= match group.as_slice() {
+            [] => true,
+            [request] => answer(node, request)? != Answer::Failed,
+            _ => answer_together(node, &group)?,
+        };
+    }
+    Ok(recorded)
+}
+
+/// Whether one member asks for the same repair or refresh in two wallets. Neither changes who the members are.
+fn is_same_change(one: &Request, other: &Request) -> bool {
+    matches!(one.kind.as_str(), "repair" | "refresh")
+        && one.kind == other.kind
+        && one.coordinator == other.coordinator
+        && one.wallet != other.wallet
+}
+
+/// Shows each request, and asks once. Returns whether the node took every answer.
+fn answer_together(node: &Node<'_>, requests: &[Request]) -> Result<bool, CliError> {
+    let members = Members::load(node)?;
+    for request in requests {
+        say("");
+        describe::lines(request, &members, now()).iter().for_each(|line| say(line));
+    }
+    let Some(is_approval) = confirm_or_skip(&format!("Approve all {} requests above?", requests.len()))? else {
+        return Ok(true);
+    };
+
+    let mut recorded = true;
+    for request in requests {
+        recorded &= submit(node, request, is_approval)? != Answer::Failed;
     }
     Ok(recorded)
 }

@@ -33,6 +33,7 @@ pub const OWN_OPTIONS: &[(&str, &str)] = &[
     ("-setup backups", "set or change the recovery key and the folder of automatic backups"),
     ("-setup console", "turn the web console on, now and at later starts"),
     ("-setup restore", "restore this member from its backup folder and the recovery key's words"),
+    ("-setup restore force", "the same after the loss of every machine, when no member can confirm the backup"),
     ("-ui", "print a one-time link that logs you in to the node's web console"),
     ("-verifyauditlog=<file>", "check the hash chain in saved output of getauditlog; needs no running node"),
 ];

@@ -3,6 +3,7 @@
 //!
 //! It keeps no state. Each step asks the node whether it is done, so a second run continues where the first one stopped.
 
+mod after_loss;
 mod backup;
 mod codes;
 mod console;
@@ -14,7 +15,9 @@ mod policy;
 mod protect;
 mod recover;
 mod recovery_key;
+mod rejoin;
 
+use self::from_folder::Confirmation;
 use super::checklist::Checklist;
 use super::members::Members;
 use super::node::Node;
@@ -41,22 +44,23 @@ const GOALS: [(&str, Goal); 6] = [
 ];
 
 pub fn run(node: &Node<'_>, words: &[String]) -> Result<Outcome, CliError> {
-    let restores_folder = match words {
-        [] => false,
+    let restore = match words {
+        [] => None,
         [word] if word == "backups" => return recovery_key::change(node).map(|()| Outcome::default()),
         [word] if word == "console" => return console::enable(node).map(|()| Outcome::default()),
-        [word] if word == "restore" => true,
+        [word] if word == "restore" => Some(Confirmation::ByMembers),
+        [word, how] if word == "restore" && how == "force" => Some(Confirmation::ByForce),
         _ => {
             return Err(CliError::other(
-                "-setup takes no arguments other than \"backups\", \"console\" or \"restore\"",
+                "-setup takes no arguments other than \"backups\", \"console\", \"restore\" or \"restore force\"",
             ));
         }
     };
     say(&format!("Keyless set-up on {}. You can stop with Ctrl-C; this command then resumes.", node.own()?.network));
     let is_for_all = node.options.wallet().is_none();
     let has_begun = !member_wallets(node)?.is_empty() || (is_for_all && missing::has_open_places(node)?);
-    if restores_folder {
-        from_folder::restore(node)?;
+    if let Some(confirmation) = restore {
+        from_folder::restore(node, confirmation)?;
     } else if !has_begun && !obtain_share(node)? {
         return Ok(Outcome::default());
     }
@@ -78,6 +82,7 @@ pub fn run(node: &Node<'_>, words: &[String]) -> Result<Outcome, CliError> {
         say(&format!("Wallet \"{name}\": {removed}"));
     }
     protect::all(&wallets)?;
+    after_loss::review(node, &wallets)?;
     finish(node, &wallets)?;
     Ok(Outcome::default())
 }
@@ -110,7 +115,7 @@ fn obtain_share(node: &Node<'_>) -> Result<bool, CliError> {
         codes::introduce(node)?;
     }
     match goal {
-        Goal::RestoreFolder => from_folder::restore(node).map(|()| true),
+        Goal::RestoreFolder => from_folder::restore(node, Confirmation::ByMembers).map(|()| true),
         Goal::Create | Goal::CreateWithFallback => {
             codes::exchange(node, codes::Offer::Code)?;
             create::create(node, matches!(goal, Goal::CreateWithFallback)).map(|_| true)
@@ -130,6 +135,17 @@ fn obtain_share(node: &Node<'_>) -> Result<bool, CliError> {
     }
 }
 
+/// Returns whether this member's share signs. A forced one counts only once enough others do.
+fn say_unless_signing(wallet: &Node<'_>) -> Result<bool, CliError> {
+    let quorum = wallet.quorum()?;
+    let lacking_partners = quorum.health.filter(|health| quorum.restored.is_some() && !health.can_sign);
+    let Some(cause) = quorum.refuses.or(lacking_partners.map(|health| health.summary)) else { return Ok(true) };
+
+    say(&format!("This member does not sign yet: {}.", cause.trim_end_matches('.')));
+    say(&format!("For the next step: {}", wallet.command("-quorum")));
+    Ok(false)
+}
+
 fn finish(node: &Node<'_>, wallets: &[Node<'_>]) -> Result<(), CliError> {
     let missing = missing::list(node)?;
     let mut is_complete = !wallets.is_empty() && missing.is_empty();
@@ -138,6 +154,7 @@ fn finish(node: &Node<'_>, wallets: &[Node<'_>]) -> Result<(), CliError> {
         heading(&format!("Checklist for wallet \"{}\"", wallet.wallet.as_deref().unwrap_or_default()));
         checklist.lines().for_each(|line| say(&line));
         is_complete &= checklist.is_done();
+        is_complete &= say_unless_signing(wallet)?;
     }
     missing.iter().filter_map(|row| row.summary.as_deref()).for_each(say);
     if Members::load(node)?.others.iter().all(|peer| !peer.online) {

@@ -257,6 +257,7 @@ async fn getquoruminfo(ctx: Ctx, _args: Args) -> Result<QuorumInfo> {
         devquorum: quorum.devquorum,
         behind: status.behind,
         removed: status.removed,
+        restored: ask(wallet.as_ref(), keyless_api::quorum::RestoreState).await.ok().flatten(),
         backup_verified: status.backup_verified,
         backup_file: ask(wallet.as_ref(), CurrentBackupFile).await.ok().flatten(),
         refuses: wallet.refuses().await?,

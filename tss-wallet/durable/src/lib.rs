@@ -3,11 +3,12 @@
 mod modes;
 mod unsynced;
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, Write};
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
-use std::path::Path;
-use std::sync::{Mutex, PoisonError};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
 
 pub use modes::{is_exposed, keeps_modes};
 pub use unsynced::{Waiver, is_unsynced};
@@ -15,8 +16,15 @@ pub use unsynced::{Waiver, is_unsynced};
 /// Suffix of a file that is still being written. Not `.part`, which has its own meaning beside a wallet.
 const UNFINISHED: &str = ".unfinished";
 
-/// Serializes replacements: concurrent ones of the same file would share a temporary file.
-static REPLACING: Mutex<()> = Mutex::new(());
+/// The lock of each file that is being replaced, because its writers would share a temporary file. A disk that hangs thus
+/// holds up only its own files.
+static REPLACING: Mutex<BTreeMap<PathBuf, Arc<Mutex<()>>>> = Mutex::new(BTreeMap::new());
+
+fn lock_of(path: &Path) -> Arc<Mutex<()>> {
+    let mut locks = REPLACING.lock().unwrap_or_else(PoisonError::into_inner);
+    locks.retain(|_, lock| Arc::strong_count(lock) > 1);
+    Arc::clone(locks.entry(path.to_owned()).or_default())
+}
 
 fn parent_of(path: &Path) -> &Path {
     path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
@@ -100,7 +108,9 @@ pub fn replace_with(path: &Path, fill: impl FnOnce(&fs::File) -> io::Result<()>)
     };
     let mut name = path.file_name().ok_or_else(|| io::Error::other("it has no name"))?.to_owned();
     name.push(UNFINISHED);
-    let _guard = REPLACING.lock().unwrap_or_else(PoisonError::into_inner);
+
+    let lock = lock_of(&fs::canonicalize(parent_of(&path))?.join(&name));
+    let _guard = lock.lock().unwrap_or_else(PoisonError::into_inner);
     fill_and_rename(&path.with_file_name(name), &path, fill)
 }
 

@@ -78,8 +78,12 @@ fn special_cases(epoch: &Epoch, keys: &Keys, extra: u32) -> Vec<String> {
         lines.push(format!("Warning: bitcoind imports at most {MAX_RANGE} addresses of a descriptor. Start it with a large -keypool to find later ones."));
     }
     if keys.imported.len() < epoch.imported_count {
-        let note = report::imported_note(epoch);
-        lines.extend(note.map(|note| format!("Warning: the file lacks the imported keys. {note}")));
+        lines.push(format!(
+            "Warning: the file lacks the imported keys ({}) for which fewer than {} inputs are intact backup files from after \
+             the import.",
+            epoch.imported_count - keys.imported.len(),
+            epoch.threshold
+        ));
     }
     lines
 }

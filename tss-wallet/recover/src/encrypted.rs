@@ -1,15 +1,17 @@
-//! Chooses among the encrypted backups in the operators' folders, and decrypts the chosen ones.
+//! Opens the encrypted backups in the operators' folders, and decrypts the chosen ones.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::io::{self, IsTerminal as _};
 use std::path::{Path, PathBuf};
 
 use keyless_recovery_key::{
-    EncryptedBackup, KeyFingerprint, OpenError, encrypted_files, key_of_file, newest_of_each_member,
+    Choice, EncryptedBackup, FileName, KeyFingerprint, OpenError, choose, encrypted_files, key_of_file, share_of,
 };
 use zeroize::Zeroizing;
 
 use crate::backup::Unsealed;
-use crate::inputs::Decrypted;
+use crate::epoch::fingerprint;
+use crate::inputs::{Decrypted, warn};
 use crate::options::{Action, Options};
 use crate::output::Failure;
 use crate::recovery_key::Keys;
@@ -39,40 +41,33 @@ fn files_of(path: &Path) -> Vec<PathBuf> {
     Vec::from_iter(is_encrypted.then(|| path.to_owned()))
 }
 
+/// A folder, or one encrypted file.
+struct Argument<'a> {
+    path: &'a Path,
+    by_key: BTreeMap<KeyFingerprint, Vec<PathBuf>>,
+}
+
+impl Argument<'_> {
+    fn keys(&self) -> Vec<KeyFingerprint> {
+        self.by_key.keys().copied().collect()
+    }
+}
+
 impl Sources {
     pub fn read(options: &Options) -> Result<Self, Failure> {
         let mut sources = Self::default();
-        let mut keys = Keys::new(&options.words_files)?;
-        let mut by_wallet: BTreeMap<[u8; 32], Vec<EncryptedBackup>> = BTreeMap::new();
-        for path in &options.files {
-            let files = files_of(path);
-            if files.is_empty() && path.is_dir() {
-                sources.note(path, NO_BACKUPS);
-                continue;
-            }
-            if files.is_empty() {
-                sources.others.push(path.clone());
-                continue;
-            }
-            for backup in sources.open(path, &files, &mut keys)? {
-                by_wallet.entry(backup.summary.wallet_id).or_default().push(backup);
-            }
+        let arguments = Vec::from_iter(options.files.iter().filter_map(|path| sources.list(path)));
+        let mut keys = ask_keys(options, &arguments)?;
+        sources.problems.append(&mut keys.repairs);
+        let backups = Vec::from_iter(arguments.iter().flat_map(|argument| sources.open(argument, &keys)));
+
+        let wants_keys = matches!(options.action, Action::ExportKeys(_) | Action::Verify);
+        for wallet in select_wallets(options, choose(&backups)).inspect_err(|_| warn(&sources.problems))? {
+            let latest = &wallet.latest.summary;
+            let own = Vec::from_iter(backups.iter().filter(|backup| backup.summary.wallet_id == latest.wallet_id));
+            let decrypted = sources.decrypt_chosen(&own, wants_keys);
+            sources.wallets.push((label(&wallet), decrypted));
         }
-        if let Some(name) = &options.wallet {
-            let names =
-                BTreeSet::from_iter(by_wallet.values().flatten().map(|backup| backup.summary.wallet_name.clone()));
-            by_wallet.retain(|_, backups| backups.iter().any(|backup| backup.summary.wallet_name == *name));
-            if by_wallet.is_empty() {
-                return Err(Failure::new("--wallet", format!("the encrypted backups are of the wallets {names:?}")));
-            }
-        }
-        let needs_threshold = matches!(options.action, Action::ExportKeys(_));
-        for backups in by_wallet.into_values() {
-            let name = backups[0].summary.wallet_name.clone();
-            let decrypted = sources.decrypt_best(backups, needs_threshold);
-            sources.wallets.push((name, decrypted));
-        }
-        sources.wallets.sort_by(|one, other| one.0.cmp(&other.0));
         Ok(sources)
     }
 
@@ -80,27 +75,32 @@ impl Sources {
         self.problems.push(Failure::new(file.display(), problem));
     }
 
-    fn open(&mut self, argument: &Path, files: &[PathBuf], keys: &mut Keys) -> Result<Vec<EncryptedBackup>, Failure> {
-        let mut by_key: BTreeMap<KeyFingerprint, Vec<&PathBuf>> = BTreeMap::new();
+    /// `None` if the argument has no encrypted backups.
+    fn list<'a>(&mut self, path: &'a Path) -> Option<Argument<'a>> {
+        let files = files_of(path);
+        if files.is_empty() && path.is_dir() {
+            self.note(path, NO_BACKUPS);
+        } else if files.is_empty() {
+            self.others.push(path.to_owned());
+        }
+
+        let mut by_key: BTreeMap<KeyFingerprint, Vec<PathBuf>> = BTreeMap::new();
         for file in files {
-            match key_of_file(file) {
+            match key_of_file(&file) {
                 Ok(fingerprint) => by_key.entry(fingerprint).or_default().push(file),
-                Err(error) => self.note(file, error),
+                Err(error) => self.note(&file, error),
             }
         }
-        if !by_key.is_empty() {
-            keys.obtain(argument, &Vec::from_iter(by_key.keys().copied()))?;
-        }
+        (!by_key.is_empty()).then_some(Argument { path, by_key })
+    }
+
+    fn open(&mut self, argument: &Argument<'_>, keys: &Keys) -> Vec<EncryptedBackup> {
         let mut opened = Vec::new();
-        for (fingerprint, files) in by_key {
-            let Some(key) = keys.get(&fingerprint) else {
-                let problem = format!(
-                    "its backups for the recovery key {fingerprint} are left out. If they are newer, add those words with \
-                     --words-file"
-                );
-                self.note(argument, problem);
-                continue;
-            };
+        if !keys.has_any(&argument.keys()) {
+            self.note(argument.path, keys.why_unknown(&argument.keys()));
+            return opened;
+        }
+        for (key, files) in argument.by_key.iter().filter_map(|(key, files)| Some((keys.get(key)?, files))) {
             for file in files {
                 match EncryptedBackup::open(file, key) {
                     Ok(backup) => opened.push(backup),
@@ -108,61 +108,104 @@ impl Sources {
                 }
             }
         }
-        Ok(opened)
-    }
 
-    /// A damaged file gives way to the next best.
-    fn decrypt_best(&mut self, mut backups: Vec<EncryptedBackup>, needs_threshold: bool) -> Vec<Decrypted> {
-        loop {
-            let decrypt = |backup: &EncryptedBackup| {
-                let mut bytes = Zeroizing::new(Vec::new());
-                backup.decrypt(&mut *bytes).map_err(|error| (backup.path.clone(), error))?;
-                Ok(Decrypted { source: backup.path.display().to_string(), bytes, share: share_of(backup, &backups) })
-            };
-            match choose(&backups, needs_threshold)
-                .into_iter()
-                .map(decrypt)
-                .collect::<Result<_, (PathBuf, OpenError)>>()
-            {
-                Ok(decrypted) => return decrypted,
-                Err((file, error)) => {
-                    self.note(&file, error);
-                    backups.retain(|backup| backup.path != file);
-                }
+        let names = Vec::from_iter(opened.iter().filter_map(|backup| FileName::of(&backup.path)));
+        let is_superseded =
+            |file: &PathBuf| FileName::of(file).is_some_and(|old| names.iter().any(|new| new.follows(&old)));
+        for (key, files) in argument.by_key.iter().filter(|(key, _)| keys.get(key).is_none()) {
+            let left_out = format!("its backups for the recovery key {key} are left out");
+            // The files of replaced words are no fault of the folder.
+            if files.iter().all(is_superseded) {
+                warn(&[Failure::new(argument.path.display(), format!("{left_out}. By their names, they are older"))]);
+            } else {
+                self.note(argument.path, format!("{left_out}. If they are newer, add those words with --words-file"));
             }
         }
+        opened
     }
-}
 
-/// Each member's newest backup, and with `needs_threshold` also those of the latest epoch that enough members have.
-/// If that epoch needs a passphrase, those of the latest one that needs none are added.
-fn choose(backups: &[EncryptedBackup], needs_threshold: bool) -> Vec<&EncryptedBackup> {
-    let mut chosen = newest_of_each_member(backups);
-    let statements = BTreeSet::from_iter(backups.iter().map(|backup| backup.summary.statement));
-    let of_statement =
-        |statement| newest_of_each_member(backups.iter().filter(|backup| backup.summary.statement == statement));
-    let is_enough = |set: &Vec<&EncryptedBackup>| set.iter().all(|one| usize::from(one.summary.threshold) <= set.len());
-    let epoch = |set: &Vec<&EncryptedBackup>| set[0].summary.epoch;
-    let complete = statements.iter().copied().map(of_statement).filter(is_enough).max_by_key(epoch);
-    let unsealed = |statement| {
-        let mut set = of_statement(statement);
-        set.retain(|backup| share_of(backup, backups).is_some());
-        Some(set).filter(|set| !set.is_empty() && is_enough(set))
-    };
-    let without_passphrase = statements.into_iter().filter_map(unsealed).max_by_key(epoch);
-    for backup in complete.into_iter().chain(without_passphrase).filter(|_| needs_threshold).flatten() {
-        if !chosen.iter().any(|known| known.path == backup.path) {
-            chosen.push(backup);
+    /// Decrypts the chosen backups of one wallet. A damaged file gives way to the next best.
+    fn decrypt_chosen(&mut self, all: &[&EncryptedBackup], wants_keys: bool) -> Vec<Decrypted> {
+        let mut intact = all.to_vec();
+        let mut contents: BTreeMap<&Path, Decrypted> = BTreeMap::new();
+        loop {
+            let chosen = chosen_files(all, &intact, wants_keys);
+            let Some(backup) = chosen.iter().find(|backup| !contents.contains_key(backup.path.as_path())) else {
+                return chosen.iter().filter_map(|backup| contents.remove(backup.path.as_path())).collect();
+            };
+
+            let mut bytes = Zeroizing::new(Vec::new());
+            if let Err(error) = backup.decrypt(&mut *bytes) {
+                self.note(&backup.path, error);
+                intact.retain(|other| other.path != backup.path);
+            }
+            let share = share_of(backup, all.iter().copied())
+                .map(|share| Unsealed { member: backup.summary.member, plaintext: Zeroizing::new(share.to_vec()) });
+            contents.insert(&backup.path, Decrypted { source: backup.path.display().to_string(), bytes, share });
         }
     }
-    chosen
 }
 
-/// A file that was written while the share was locked borrows the share from an earlier one.
-fn share_of(backup: &EncryptedBackup, all: &[EncryptedBackup]) -> Option<Unsealed> {
-    let member = backup.summary.member;
-    let summaries = [backup].into_iter().chain(all).map(|other| &other.summary);
-    let mut same = summaries.filter(|other| other.member == member && other.statement == backup.summary.statement);
-    same.find_map(|other| other.share.clone())
-        .map(|plaintext| Unsealed { member, plaintext: Zeroizing::new(plaintext) })
+fn chosen_files<'a>(
+    all: &[&'a EncryptedBackup],
+    intact: &[&'a EncryptedBackup],
+    wants_keys: bool,
+) -> Vec<&'a EncryptedBackup> {
+    let of_intact = choose(intact.iter().copied()).into_iter();
+    if !wants_keys {
+        return of_intact.flat_map(|choice| choice.newest).collect();
+    }
+
+    // A damaged file's box still has the share, which may complete a later epoch than the intact files do.
+    let best_copy = |backup: &'a EncryptedBackup| {
+        let copies = choose(intact.iter().copied().filter(|other| other.is_of_same_share(backup)));
+        copies.first().map_or(backup, |choice| choice.latest)
+    };
+    of_intact.chain(choose(all.iter().copied())).flat_map(|choice| choice.for_keys).map(best_copy).collect()
+}
+
+/// Asks for one key of each argument, and then for the further keys of shared folders and of replaced words.
+fn ask_keys(options: &Options, arguments: &[Argument<'_>]) -> Result<Keys, Failure> {
+    let mut keys = Keys::new(&options.words_files, arguments.iter().flat_map(Argument::keys).collect())?;
+    for argument in arguments {
+        keys.ask_for_any(argument.path, &argument.keys())?;
+    }
+
+    let papers_follow = options.typed_papers > 0 && !io::stdin().is_terminal();
+    for argument in arguments.iter().filter(|_| !papers_follow) {
+        argument.keys().into_iter().try_for_each(|key| keys.ask_for_any(argument.path, &[key]))?;
+    }
+    Ok(keys)
+}
+
+/// The wallet's name, with its fingerprint if a later wallet has that name too.
+fn label(wallet: &Choice<'_>) -> String {
+    let summary = &wallet.latest.summary;
+    if wallet.is_name_reused {
+        return format!("{} (earlier, fingerprint {})", summary.wallet_name, fingerprint(&summary.statement));
+    }
+    summary.wallet_name.clone()
+}
+
+/// Applies `--wallet`. An action on one wallet takes the latest of that name.
+fn select_wallets<'a>(options: &Options, mut wallets: Vec<Choice<'a>>) -> Result<Vec<Choice<'a>>, Failure> {
+    if let Some(wanted) = &options.wallet {
+        let digits = |text: &str| text.replace(' ', "").to_lowercase();
+        let is_meant = |backup: &&EncryptedBackup| {
+            backup.summary.wallet_name == *wanted || digits(&fingerprint(&backup.summary.statement)) == digits(wanted)
+        };
+        let labels = Vec::from_iter(wallets.iter().map(label));
+        wallets.retain(|wallet| wallet.sharings.iter().flatten().any(is_meant));
+        if wallets.is_empty() {
+            return Err(Failure::new("--wallet", format!("the encrypted backups are of the wallets {labels:?}")));
+        }
+    }
+
+    let takes_one = matches!(options.action, Action::Decrypt(_) | Action::Paper(_));
+    if takes_one && wallets.iter().any(|wallet| !wallet.is_name_reused) {
+        for earlier in wallets.extract_if(.., |wallet| wallet.is_name_reused) {
+            warn(&[Failure::new(label(&earlier), "it is left out. To take it, give its fingerprint to --wallet")]);
+        }
+    }
+    Ok(wallets)
 }

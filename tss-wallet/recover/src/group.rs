@@ -1,6 +1,7 @@
 //! The inputs of one epoch, and the choice between several epochs.
 
-use crate::epoch::{Epoch, Share};
+use crate::epoch::{Epoch, Share, ShareKind};
+use crate::imported;
 use crate::output::Failure;
 use crate::reconstruct::{fewest_shares, has_imported_keys};
 
@@ -69,4 +70,38 @@ pub fn best(groups: &[Group]) -> Result<(Group, Vec<Failure>), Failure> {
         }
     }
     Ok((best, left_out))
+}
+
+/// Names the keys that were imported after the epoch of `best`, and the inputs that have no share of them.
+pub fn later_imports(best: &Group, groups: &[Group]) -> Option<Failure> {
+    let descriptors = |group: &Group| {
+        let imports = imported::public_descriptors(&group.epoch).unwrap_or_default();
+        Vec::from_iter(imports.into_iter().map(|import| import.descriptor))
+    };
+    let chosen = groups.iter().find(|group| group.epoch.is_same(&best.epoch))?;
+    let later = groups.iter().filter(|group| group.epoch.imported_count > chosen.epoch.imported_count);
+    let latest = later.max_by_key(|group| (group.epoch.imported_count, group.shares.len()))?;
+
+    let recovered = descriptors(chosen);
+    let mut lacking = descriptors(latest);
+    lacking.retain(|descriptor| !recovered.contains(descriptor));
+    // Papers and sheets never have imported keys, which the report says.
+    if lacking.is_empty() || best.shares.iter().all(Share::is_paper) {
+        return None;
+    }
+
+    let member = |share: &Share| match &share.kind {
+        ShareKind::Backup { member, .. } => Some(*member),
+        _ => None,
+    };
+    let is_behind =
+        |share: &&Share| member(share).is_none() || latest.shares.iter().all(|other| member(other) != member(share));
+    let sources = Vec::from_iter(best.shares.iter().filter(is_behind).map(|share| share.source.as_str()));
+    let cause = format!(
+        "these imported keys are left out, because that member has no usable backup of {} here: {}. Add a newer copy of its \
+         folder or backup, or another operator's, or use the keys' originals",
+        latest.name(),
+        lacking.join(", ")
+    );
+    Some(Failure::new(sources.join(", "), cause))
 }

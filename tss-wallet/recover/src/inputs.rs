@@ -135,13 +135,13 @@ impl Inputs {
         for (source, bytes, share) in &backups {
             match inputs.open_backup(source, bytes, share.as_ref(), passphrases) {
                 Ok(opened) => members.extend(opened),
-                Err(error) if error.is_damage() => {
+                Err(error) if error.is_damage() || (bytes.is_empty() && share.is_some()) => {
                     inputs.note(source, error);
                     for mut epoch in salvage::epochs(bytes) {
                         salvage::widen(bytes, &mut epoch);
                         inputs.group_of(&epoch, source);
                     }
-                    damaged.push((source, bytes));
+                    damaged.push((source, bytes, share.as_ref()));
                 }
                 Err(error) => inputs.note(source, error),
             }
@@ -160,7 +160,7 @@ impl Inputs {
         }
         let Some(passphrases) = passphrases else { return inputs };
         inputs.add_members(&members);
-        damaged.into_iter().for_each(|(source, bytes)| inputs.add_salvaged(source, bytes, passphrases));
+        damaged.into_iter().for_each(|(source, bytes, share)| inputs.add_salvaged(source, bytes, share, passphrases));
         papers.iter().for_each(|(source, words)| inputs.add_words(source, words));
         inputs
     }
@@ -206,8 +206,12 @@ impl Inputs {
         }
     }
 
-    fn add_salvaged(&mut self, source: &str, bytes: &[u8], passphrases: &Passphrases) {
-        match salvage::shares(bytes, &self.epochs(), source, passphrases) {
+    fn add_salvaged(&mut self, source: &str, bytes: &[u8], share: Option<&Unsealed>, passphrases: &Passphrases) {
+        let salvaged = match share {
+            Some(share) => salvage::unsealed_share(&share.plaintext, &self.epochs(), source),
+            None => salvage::shares(bytes, &self.epochs(), source, passphrases),
+        };
+        match salvaged {
             Ok(shares) => {
                 for (position, share) in shares {
                     salvage::widen(bytes, &mut self.groups[position].epoch);

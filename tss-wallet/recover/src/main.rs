@@ -117,10 +117,16 @@ fn verify(options: &Options) -> Result<(), Failure> {
     for (_, decrypted) in wallets {
         let inputs = Inputs::read(options, &others, decrypted)?;
         output::print(&report::describe(&inputs, &options.scan)?)?;
-        verdicts.push(group::single(&inputs.groups).map(drop));
+        let best = group::best(&inputs.groups);
+        verdicts.push(best.and_then(|(best, _)| group::later_imports(&best, &inputs.groups).map_or(Ok(()), Err)));
         is_faultless &= inputs.are_faultless();
     }
-    verdicts.into_iter().collect::<Result<(), _>>()?;
+
+    let mut failures = Vec::from_iter(verdicts.into_iter().filter_map(Result::err));
+    if let Some(last) = failures.pop() {
+        inputs::warn(&failures);
+        return Err(last);
+    }
     let cause = "it has the faults above. Replace what is damaged; --export-keys needs only enough good shares";
     if is_faultless { Ok(()) } else { Err(Failure::new("the input", cause)) }
 }
@@ -166,12 +172,14 @@ fn make_paper(options: &Options, file: &Path) -> Result<(), Failure> {
 fn export_keys(options: &Options, file: &Path) -> Result<(), Failure> {
     output::ensure_absent(file)?;
     let Sources { others, wallets, .. } = read_sources(options, true)?;
-    let reconstruct = |decrypted| {
+    let mut later_imports = Vec::new();
+    let mut reconstruct = |decrypted| {
         let inputs = Inputs::read(options, &others, decrypted)?;
         let (group, left_out) = group::best(&inputs.groups)?;
         inputs::warn(&left_out);
         let keys = reconstruct::reconstruct_keys(&group.epoch, &group.shares)
             .map_err(|error| Failure::new(group.sources(), error))?;
+        later_imports.extend(group::later_imports(&group, &inputs.groups));
         Ok((group.epoch, keys))
     };
     let count = wallets.len();
@@ -191,6 +199,11 @@ fn export_keys(options: &Options, file: &Path) -> Result<(), Failure> {
         let requests = recovered.iter().map(|(epoch, keys)| descriptors::private_requests(epoch, keys, &options.scan));
         output::write_new(file, joined(&requests.collect::<Result<Vec<_>, _>>()?).as_bytes())?;
         output::print(&advice::after_export(&recovered, &options.scan, file))?;
+    }
+
+    inputs::warn(&later_imports);
+    if missing.is_empty() && !later_imports.is_empty() {
+        return Err(Failure::new("the export", "it lacks the imported keys above. The file has all other keys"));
     }
     let cause = format!("it lacks the wallets {missing:?}, for the reasons above. Add another operator's folder");
     if missing.is_empty() { Ok(()) } else { Err(Failure::new("the export", cause)) }

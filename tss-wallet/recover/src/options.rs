@@ -17,7 +17,7 @@ Options:
   --new-key               make a recovery key of 24 words, and print its public key for -backupkey
   --public-key            print that public key again, from the words
   --words-file FILE       read a recovery key's words from FILE instead of asking; may be repeated. With --new-key, write them there
-  --wallet NAME           take only this wallet's encrypted backups
+  --wallet NAME           take only the encrypted backups of the wallet with this name or fingerprint
   --decrypt OUT           write one member's newest encrypted backup to the new file OUT, for restorewallet
   --export-keys OUT       reconstruct the keys from t shares, and write them to the new file OUT for bitcoind's importdescriptors
   --paper SHEET           print the words of one backup's share, and write its public sheet to the new file SHEET

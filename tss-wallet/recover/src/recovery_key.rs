@@ -6,7 +6,7 @@ use std::fs;
 use std::io::{self, IsTerminal as _};
 use std::path::{Path, PathBuf};
 
-use keyless_recovery_key::{KeyFingerprint, RecoveryKey, WORD_COUNT, WordsError};
+use keyless_recovery_key::{KeyFingerprint, RecoveryKey, WORD_COUNT, Words, WordsError};
 use keyless_text::escape_controls;
 use rand::RngCore as _;
 use rand::rngs::OsRng;
@@ -33,8 +33,8 @@ fn read_line(prompt: &str) -> Result<Option<Zeroizing<String>>, Failure> {
 }
 
 /// An empty line gives up on a terminal.
-fn type_words() -> Result<Result<RecoveryKey, WordsError>, Failure> {
-    RecoveryKey::from_lines(|next| {
+fn type_words() -> Result<Words, Failure> {
+    Words::from_lines(|next| {
         let line = read_line(&format!("From word {next} of {WORD_COUNT} (not shown): "))?;
         Ok(line.filter(|line| !line.is_empty()))
     })
@@ -72,7 +72,7 @@ fn dictate(key: &RecoveryKey) -> Result<(), Failure> {
         eprint!("{LEAVE_SECOND_SCREEN}");
         answer?;
         eprintln!("Type the words from your paper.");
-        let problem = match type_words()? {
+        let problem = match type_words()?.key() {
             Ok(typed) if typed.backup_key() == key.backup_key() => return Ok(()),
             Ok(_) => "those are other words".to_owned(),
             Err(error) => error.to_string(),
@@ -89,17 +89,16 @@ fn print_public(key: &RecoveryKey) -> Result<(), Failure> {
     output::print(&format!("{public}\n"))
 }
 
-fn read_file(path: &Path) -> Result<RecoveryKey, Failure> {
+fn read_file(path: &Path) -> Result<Words, Failure> {
     let bytes = Zeroizing::new(fs::read(path).map_err(|error| Failure::new(path.display(), error))?);
-    RecoveryKey::from_words(&Zeroizing::new(transcript::decode(&bytes)))
-        .map_err(|error| Failure::new(path.display(), error))
+    Ok(Words::parse(&Zeroizing::new(transcript::decode(&bytes))))
 }
 
 /// `--public-key`.
 pub fn show_public(file: Option<&Path>) -> Result<(), Failure> {
     let key = match file {
-        Some(file) => read_file(file)?,
-        None => type_words()?.map_err(|error| Failure::new("the words", error))?,
+        Some(file) => read_file(file)?.key().map_err(|error| Failure::new(file.display(), error))?,
+        None => type_words()?.key().map_err(|error| Failure::new("the words", error))?,
     };
     print_public(&key)
 }
@@ -107,41 +106,47 @@ pub fn show_public(file: Option<&Path>) -> Result<(), Failure> {
 /// The recovery keys that the user has given.
 pub struct Keys {
     known: BTreeMap<KeyFingerprint, RecoveryKey>,
+    /// The keys of all inputs. The words of any of them answer any question.
+    wanted: Vec<KeyFingerprint>,
+    skipped: Vec<KeyFingerprint>,
     may_ask: bool,
+    /// The words that had to be repaired.
+    pub repairs: Vec<Failure>,
 }
 
 impl Keys {
     /// Without files, the words are asked for when they are needed.
-    pub fn new(files: &[PathBuf]) -> Result<Self, Failure> {
-        let read = |file: &PathBuf| read_file(file).map(|key| (key.backup_key().fingerprint(), key));
-        Ok(Self { known: files.iter().map(read).collect::<Result<_, _>>()?, may_ask: files.is_empty() })
+    pub fn new(files: &[PathBuf], wanted: Vec<KeyFingerprint>) -> Result<Self, Failure> {
+        let may_ask = files.is_empty();
+        let mut keys = Self { known: BTreeMap::new(), wanted, skipped: Vec::new(), may_ask, repairs: Vec::new() };
+        for file in files {
+            keys.add(&read_file(file)?).map_err(|error| Failure::new(file.display(), error))?;
+        }
+        Ok(keys)
     }
 
-    /// Asks for the words of one of the `wanted` keys, unless one is known. A folder has several after a change of keys.
-    pub fn obtain(&mut self, source: &Path, wanted: &[KeyFingerprint]) -> Result<(), Failure> {
-        let names = Vec::from_iter(wanted.iter().map(KeyFingerprint::to_string)).join(" or ");
-        let other_key = |given: &str| {
-            format!(
-                "it is encrypted to the recovery key {names}, and the words are those of {given}. Use its operator's words"
-            )
-        };
-        while !wanted.iter().any(|fingerprint| self.known.contains_key(fingerprint)) {
-            if !self.may_ask {
-                let given = Vec::from_iter(self.known.keys().map(KeyFingerprint::to_string));
-                return Err(Failure::new(source.display(), other_key(&given.join(" and "))));
-            }
+    fn add(&mut self, words: &Words) -> Result<KeyFingerprint, WordsError> {
+        let (key, repair) = words.key_among(&self.wanted)?;
+        let fingerprint = key.backup_key().fingerprint();
+        self.repairs.extend(repair.map(|repair| Failure::new(format!("the recovery key {fingerprint}"), repair)));
+        self.known.insert(fingerprint, key);
+        Ok(fingerprint)
+    }
+
+    /// Asks for the words of one of these keys, unless one is known or the user has skipped them.
+    pub fn ask_for_any(&mut self, source: &Path, keys: &[KeyFingerprint]) -> Result<(), Failure> {
+        while self.may_ask && !self.has_any(keys) && !keys.iter().all(|key| self.skipped.contains(key)) {
             eprintln!(
-                "Type the words of the recovery key {names}, for {}.",
+                "Type the words of the recovery key {}, for {}. Enter leaves its files out.",
+                list(keys, " or "),
                 escape_controls(&source.to_string_lossy())
             );
-            let problem = match type_words()?.map(|key| (key.backup_key().fingerprint(), key)) {
-                Ok((fingerprint, key)) if wanted.contains(&fingerprint) => {
-                    self.known.insert(fingerprint, key);
-                    break;
-                }
-                Ok((fingerprint, _)) => other_key(&fingerprint.to_string()),
+            let problem = match self.add(&type_words()?) {
+                Ok(given) if self.wanted.contains(&given) => continue,
+                Ok(given) => other_key(keys, &[given]),
                 Err(WordsError::Count(0)) => {
-                    return Err(Failure::new(source.display(), "it needs 24 words. Type them, or use --words-file"));
+                    self.skipped.extend(keys);
+                    continue;
                 }
                 Err(error) => error.to_string(),
             };
@@ -153,7 +158,31 @@ impl Keys {
         Ok(())
     }
 
+    pub fn has_any(&self, keys: &[KeyFingerprint]) -> bool {
+        keys.iter().any(|key| self.known.contains_key(key))
+    }
+
+    /// Why none of these keys is known.
+    pub fn why_unknown(&self, keys: &[KeyFingerprint]) -> String {
+        if self.may_ask {
+            return "it needs 24 words. Type them, or use --words-file".to_owned();
+        }
+        other_key(keys, &Vec::from_iter(self.known.keys().copied()))
+    }
+
     pub fn get(&self, fingerprint: &KeyFingerprint) -> Option<&RecoveryKey> {
         self.known.get(fingerprint)
     }
+}
+
+fn list(keys: &[KeyFingerprint], separator: &str) -> String {
+    Vec::from_iter(keys.iter().map(KeyFingerprint::to_string)).join(separator)
+}
+
+fn other_key(wanted: &[KeyFingerprint], given: &[KeyFingerprint]) -> String {
+    format!(
+        "it is encrypted to the recovery key {}, and the words are those of {}. Use its operator's words",
+        list(wanted, " or "),
+        list(given, " and ")
+    )
 }

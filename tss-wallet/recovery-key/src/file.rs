@@ -31,7 +31,7 @@ pub struct Summary {
     /// Shares belong together if this is the same.
     pub statement: [u8; 32],
     pub threshold: u8,
-    /// Unix time.
+    /// Unix time, or the second after this member's previous file of this wallet name, if that is later.
     pub created: u64,
     /// The other members, as arguments of `addcosigner`.
     pub cosigners: Vec<String>,
@@ -144,7 +144,12 @@ impl EncryptedBackup {
         Ok(Self { path: path.to_owned(), summary, stream_key, stream_start: file.stream_position()? })
     }
 
-    /// Writes the ordinary backup. After an error, the caller must discard what was written.
+    /// Whether both files are of the same member and sharing.
+    pub fn is_of_same_share(&self, other: &Self) -> bool {
+        self.summary.member == other.summary.member && self.summary.statement == other.summary.statement
+    }
+
+    /// Writes the ordinary backup. After an error, what was written is only its start.
     pub fn decrypt(&self, mut out: impl Write) -> Result<(), OpenError> {
         let mut file = BufReader::new(File::open(&self.path)?);
         file.seek(SeekFrom::Start(self.stream_start))?;

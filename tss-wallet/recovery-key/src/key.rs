@@ -16,17 +16,6 @@ pub const WORD_COUNT: usize = 24;
 const DISTINCT_LETTERS: usize = 4;
 const PREFIX: Hrp = Hrp::parse_unchecked("backupkey");
 
-/// No variant quotes a word, because a message may end up in a log.
-#[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub enum WordsError {
-    #[error("a recovery key has 24 words, and this has {0}")]
-    Count(usize),
-    #[error("word {0} is not in the word list. Compare it with the paper")]
-    Unknown(usize),
-    #[error("the words fail their checksum, so one is wrong or out of order. Compare them with the paper")]
-    Checksum,
-}
-
 /// An X25519 secret key. Zeroized on drop.
 pub struct RecoveryKey(pub(crate) crypto_box::SecretKey);
 
@@ -41,44 +30,15 @@ impl RecoveryKey {
         Mnemonic::from_entropy(entropy.as_slice()).iter().flat_map(Mnemonic::words).collect()
     }
 
-    /// Reads the words in any letter case. Four letters of each are enough. Numbers and punctuation are ignored.
-    pub fn from_words(text: &str) -> Result<Self, WordsError> {
-        let text = Zeroizing::new(text.to_lowercase());
-        let typed = text.split(|letter: char| !letter.is_alphabetic()).filter(|word| !word.is_empty());
-        let complete = |(position, word)| complete_word(word).ok_or(WordsError::Unknown(position));
-        let words = (1..).zip(typed).map(complete).collect::<Result<Vec<_>, _>>()?;
-        if words.len() != WORD_COUNT {
-            return Err(WordsError::Count(words.len()));
-        }
-        let phrase = Zeroizing::new(words.join(" "));
-        let mnemonic = Mnemonic::parse_in_normalized(Language::English, &phrase).map_err(|_| WordsError::Checksum)?;
-        let entropy = Zeroizing::new(mnemonic.to_entropy_array().0);
-        entropy.first_chunk().map(Self::from_entropy).ok_or(WordsError::Checksum)
-    }
-
-    /// Reads lines until they hold all words, or a mistake. The lines end with `None`.
-    pub fn from_lines<E>(
-        mut next_line: impl FnMut(usize) -> Result<Option<Zeroizing<String>>, E>,
-    ) -> Result<Result<Self, WordsError>, E> {
-        let mut text = Zeroizing::new(String::new());
-        loop {
-            let count = match Self::from_words(&text) {
-                Err(WordsError::Count(count)) if count < WORD_COUNT => count,
-                outcome => return Ok(outcome),
-            };
-            let Some(line) = next_line(count + 1)? else { return Ok(Err(WordsError::Count(count))) };
-            text = Zeroizing::new([text.as_str(), &line].join(" "));
-        }
-    }
-
     pub fn backup_key(&self) -> BackupKey {
         BackupKey(self.0.public_key().to_bytes())
     }
 }
 
-fn complete_word(typed: &str) -> Option<&'static str> {
+/// The position of a typed word in the word list.
+pub(crate) fn word_index(typed: &str) -> Option<usize> {
     let is_meant = |word: &&str| *word == typed || (typed.len() >= DISTINCT_LETTERS && word.starts_with(typed));
-    Language::English.word_list().iter().copied().find(is_meant)
+    Language::English.word_list().iter().position(is_meant)
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -108,7 +68,7 @@ impl FromStr for BackupKey {
     type Err = BackupKeyError;
 
     fn from_str(text: &str) -> Result<Self, BackupKeyError> {
-        if text.split_whitespace().filter_map(complete_word).count() > WORD_COUNT / 4 {
+        if text.split_whitespace().filter_map(word_index).count() > WORD_COUNT / 4 {
             return Err(BackupKeyError::Words);
         }
         let checked = CheckedHrpstring::new::<Bech32m>(text.trim()).ok().filter(|checked| checked.hrp() == PREFIX);

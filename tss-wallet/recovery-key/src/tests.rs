@@ -16,7 +16,7 @@ fn key() -> RecoveryKey {
 }
 
 fn read_words(text: &str) -> Result<BackupKey, WordsError> {
-    RecoveryKey::from_words(text).map(|key| key.backup_key())
+    Words::parse(text).key().map(|key| key.backup_key())
 }
 
 fn write(path: &Path, summary: &Summary, backup: &[u8]) -> Vec<u8> {
@@ -51,8 +51,8 @@ fn words_may_be_numbered_shortened_and_capitalized() {
     let numbered = (1..).zip(WORDS.split(' ')).map(|(number, word)| format!("{number}. {word:.4},\r\n"));
     assert_eq!(read_words(&numbered.collect::<String>().to_uppercase()), Ok(key().backup_key()));
     let mut lines = WORDS.split_inclusive("useful").map(|line| Zeroizing::new(line.to_owned()));
-    let typed = RecoveryKey::from_lines(|_| Ok::<_, ()>(lines.next())).unwrap();
-    assert_eq!(typed.unwrap().backup_key(), key().backup_key());
+    let typed = Words::from_lines(|_| Ok::<_, ()>(lines.next())).unwrap();
+    assert_eq!(typed.key().unwrap().backup_key(), key().backup_key());
 }
 
 #[test]
@@ -124,6 +124,48 @@ fn the_latest_epoch_wins_over_the_clock() {
     fs::write(folder.path().join("notes.txt"), "").unwrap();
     let open = |path: PathBuf| EncryptedBackup::open(&path, &key()).unwrap();
     let backups = Vec::from_iter(encrypted_files(folder.path()).unwrap().into_iter().map(open));
-    let newest = newest_of_each_member(&backups);
+    let newest = Vec::from_iter(choose(&backups).into_iter().flat_map(|wallet| wallet.newest));
     assert_eq!(Vec::from_iter(newest.iter().map(|backup| backup.path.file_stem().unwrap())), ["a", "c"]);
+}
+
+#[test]
+fn one_word_is_repaired_by_the_fingerprint() {
+    let wanted = [key().backup_key().fingerprint()];
+    let with = |changes: &[(usize, &str)]| {
+        let mut words = Vec::from_iter(WORDS.split(' '));
+        changes.iter().for_each(|(number, typed)| words[number - 1] = typed);
+        Words::parse(&words.join(" ")).key_among(&wanted).map(|(key, repair)| (key.backup_key(), repair))
+    };
+    for (number, typed) in [(1, "?"), (9, "wood"), (24, "t?tle"), (12, "xyzzy"), (5, "")] {
+        assert_eq!(with(&[(number, typed)]), Ok((key().backup_key(), Some(Repair(number)))), "{typed}");
+    }
+    assert_eq!(with(&[]), Ok((key().backup_key(), None)));
+    assert_eq!(with(&[(2, "?"), (7, "?")]), Err(WordsError::Unknown(2)));
+}
+
+#[test]
+fn the_choice_covers_stale_folders_locked_shares_and_reused_names() {
+    let folder = tempfile::tempdir().unwrap();
+    // The wallet, the member, the epoch, and whether the share was unlocked.
+    let files = [(9, 1, 5, true), (1, 1, 0, true), (1, 2, 0, true), (1, 1, 1, true), (1, 2, 1, false), (1, 1, 2, true)];
+    for (created, (wallet, member, epoch, has_share)) in (0..).zip(files) {
+        let mut summary = Summary::default();
+        summary.wallet_id = [wallet; 32];
+        summary.member = [member; 32];
+        summary.statement = [epoch; 32];
+        summary.epoch = epoch.into();
+        summary.threshold = 2;
+        summary.created = created;
+        summary.share = has_share.then(Vec::new);
+        write(&folder.path().join(format!("{created}.ENC")), &summary, b"");
+    }
+    fs::write(folder.path().join("._0.enc"), "").unwrap();
+    let open = |path: PathBuf| EncryptedBackup::open(&path, &key()).unwrap();
+    let backups = Vec::from_iter(encrypted_files(folder.path()).unwrap().into_iter().map(open));
+
+    let times = |chosen: &[&EncryptedBackup]| Vec::from_iter(chosen.iter().map(|backup| backup.summary.created));
+    let wallets = choose(&backups);
+    assert_eq!(Vec::from_iter(wallets.iter().map(|wallet| wallet.is_name_reused)), [false, true]);
+    assert_eq!(times(&wallets[0].newest), [5, 4]);
+    assert_eq!(times(&wallets[0].for_keys), [5, 4, 3, 2, 1]);
 }

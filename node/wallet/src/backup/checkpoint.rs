@@ -67,7 +67,7 @@ impl Checkpoint {
         if (is_first && location.has_checkpoint()) || location.has_other_file() {
             return Ok(());
         }
-        let parts = self.backup.read(&location.dir, keys.as_ref(), None)?;
+        let parts = self.backup.original().read(&location.dir, keys.as_ref(), None)?;
         // The co-signers of a closed wallet may have released their shares before they were read.
         if !ledger.is_closed() {
             location.write_checkpoint(parts)?;

@@ -6,20 +6,19 @@ use keyless_recovery_key::EXTENSION;
 use keyless_rpc::wallet::backend::{Warning, WarningKind};
 
 use crate::backup::file_names;
-use crate::backup::target::Target;
-use crate::quorum::Keys;
+use crate::backup::wanted::Wanted;
 
 const MAX_NAMED_FILES: usize = 5;
 
 /// Without a recovery key, files of earlier epochs count. With one, every file that is not encrypted to a key does.
-pub(super) fn warning(wallet: &str, keys: &Keys, target: &Target) -> Option<Warning> {
-    let prefix = file_names::prefix(wallet, keys);
+pub(super) fn warning(Wanted { original, keys, target, .. }: &Wanted, names: &[String]) -> Option<Warning> {
+    let prefix = file_names::prefix(&original.name, keys);
     let epoch_of = |name: &str| name.strip_prefix(&prefix)?.split_once('-')?.0.parse::<u32>().ok();
     let is_exposed = |name: &String| {
         !name.split('.').any(|extension| extension == EXTENSION)
             && epoch_of(name).is_some_and(|epoch| target.key.is_some() || epoch < keys.share_state.epoch().0)
     };
-    let mut names = file_names::starting_with(&target.dir, &prefix);
+    let mut names = names.to_vec();
     names.retain(is_exposed);
     if names.is_empty() {
         return None;

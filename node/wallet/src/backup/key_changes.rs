@@ -1,5 +1,7 @@
 //! Warns every member's operator when one member's recovery key has changed. Whoever has the new words can read that member's
-//! later shares from its backup folder.
+//! later shares from its backup folder. Also warns if members share a key.
+
+use std::collections::BTreeMap;
 
 use keyless_cosigner::share::warnings::reports;
 use keyless_cosigner::wire::refusal::peer_name;
@@ -17,7 +19,6 @@ pub(crate) fn warnings(Keys { quorum, share_state }: &Keys) -> Vec<Warning> {
     let now = quorum.core().chain().now();
     let describe = |(member, report): (MemberId, BackupKeyInUse)| {
         let changed = report.changed.filter(|changed| now.abs_diff(*changed) < SHOWN_SECONDS)?;
-        share_state.index_of(&member)?;
         let peer = peer_name(&member);
         let subject = if member == me { "This member" } else { &peer };
         let change = match report.fingerprint {
@@ -33,5 +34,26 @@ pub(crate) fn warnings(Keys { quorum, share_state }: &Keys) -> Vec<Warning> {
         warning.id = Some(changed.to_string());
         Some(warning)
     };
-    reports::<BackupKeyInUse>(share_state.facts()).into_iter().filter_map(describe).collect()
+
+    let mut in_use = reports::<BackupKeyInUse>(share_state.facts());
+    in_use.retain(|member, _| share_state.index_of(member).is_some());
+    let shared = shared_key(&in_use);
+    in_use.into_iter().filter_map(describe).chain(shared).collect()
+}
+
+fn shared_key(in_use: &BTreeMap<MemberId, BackupKeyInUse>) -> Option<Warning> {
+    let mut users: BTreeMap<[u8; 8], Vec<String>> = BTreeMap::new();
+    for (member, report) in in_use {
+        if let Some(key) = report.fingerprint {
+            users.entry(key).or_default().push(peer_name(member));
+        }
+    }
+    let members = users.into_values().find(|members| members.len() > 1)?;
+
+    let message =
+        format!("{} use the same recovery key, so one paper opens the shares of each.", members.join(" and "));
+    let mut warning = Warning::new(WarningKind::BackupKeyShared, message)
+        .advise(" Give each a key of its own with keyless-cli -setup backups, and then refresh the shares");
+    warning.members = members;
+    Some(warning)
 }

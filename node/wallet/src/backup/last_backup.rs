@@ -134,7 +134,7 @@ pub(crate) fn warning(share_state: &EpochState) -> Option<Warning> {
     problem.map(|problem| Warning::new(WarningKind::BackupOutdated, problem + ".").advise(" Run backupwallet"))
 }
 
-/// Whether a backup of the share in use, under its current passphrase, was verified on this node.
+/// Whether a backup of the share in use, under its current passphrase, was verified by hand or restored on this node.
 pub(crate) fn is_verified(share_state: &EpochState) -> bool {
     let verified = share_state.db().get(Family::Claims, VERIFIED_KEY).ok().flatten();
     verified.zip(BackupStamp::of(share_state).ok()).is_some_and(|(verified, now)| verified == now.value())

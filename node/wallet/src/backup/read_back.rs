@@ -9,7 +9,7 @@ use tss_wallet::seal::{self, Protection, SealContext, SealKey};
 use zeroize::Zeroizing;
 
 use crate::backup::BackupError;
-use crate::backup::last_backup::{self, BackupStamp};
+use crate::backup::last_backup::BackupStamp;
 use crate::backup::mounted::DiskError;
 use crate::disk::archive::ArchiveError;
 use crate::disk::unpacked::{UnpackedError, UnpackedShare, with_unpacked};
@@ -38,7 +38,7 @@ pub(super) enum AutomaticBackupError {
 
 /// A backup of the share in use.
 pub(super) struct Checked {
-    stamp: BackupStamp,
+    pub stamp: BackupStamp,
     /// The plaintext of its share. `None` while the share is locked, and the backup is then not verified.
     pub share: Option<Zeroizing<Vec<u8>>>,
 }
@@ -60,17 +60,6 @@ impl Checked {
             Ok(Self { stamp, share: unseal(&copy, share_state, passphrase)? })
         };
         with_unpacked(files, file, check).await?
-    }
-
-    /// Makes this the member's last backup.
-    pub fn record(&self, share_state: &EpochState) -> Result<(), StateError> {
-        if last_backup::status(share_state).warning.is_some() {
-            self.stamp.record(share_state.db())?;
-        }
-        if self.share.is_some() {
-            self.stamp.record_verified(share_state)?;
-        }
-        Ok(())
     }
 }
 

@@ -6,7 +6,7 @@
 use std::path::PathBuf;
 use std::{fs, io};
 
-use keyless_api::shares::{BackupSettings, BackupSettingsFile};
+use keyless_api::shares::{BackupSettings, BackupSettingsFile, UnloadedBackup};
 use keyless_recovery_key::{BackupKey, BackupKeyError};
 
 use crate::options::WalletOptions;
@@ -21,6 +21,7 @@ pub(super) enum TargetError {
     NoDirectory,
 }
 
+#[derive(Clone, PartialEq)]
 pub(super) struct Target {
     pub dir: PathBuf,
     pub key: Option<BackupKey>,
@@ -49,7 +50,7 @@ impl Target {
 }
 
 /// For `getcosignerinfo`.
-pub(crate) fn settings(options: &WalletOptions) -> BackupSettings {
+pub(crate) fn settings(options: &WalletOptions, unloaded: Vec<UnloadedBackup>) -> BackupSettings {
     let target = Target::read(options).ok().flatten();
     let key = options.backup_key.or(target.as_ref().and_then(|target| target.key));
     let dir = options.backup_dir.clone().or(target.map(|target| target.dir));
@@ -60,5 +61,6 @@ pub(crate) fn settings(options: &WalletOptions) -> BackupSettings {
         key_is_option: options.backup_key.is_some(),
         settings_file: options.files.backup_settings().display().to_string(),
         scratch_directory: options.files.scratch_root().display().to_string(),
+        unloaded,
     }
 }

@@ -264,9 +264,9 @@ impl Members {
         let partners = self.reported.keys().filter(|member| !self.unready.contains_key(member)).count();
         let is_stuck = self.is_behind && (partners + 1 < usize::from(share_state.threshold()) || awaited.is_some());
         let unready = match share_state.own_refusal(&me).filter(|refusal| *refusal != Refusal::NotCompared) {
-            Some(refusal @ Refusal::Restored) if !share_state.is_forced() => {
-                refuses(format!("{refusal}. If they are lost too, run restorewallet with force"))
-            }
+            Some(refusal @ Refusal::Restored) if !share_state.is_forced() => refuses(format!(
+                "{refusal}. If they are lost too, run restorewallet with force, or for a backup folder keyless-cli -setup restore force"
+            )),
             Some(refusal @ Refusal::RolledBack) => behind(refusal.to_string()),
             Some(refusal @ Refusal::Suspended(_)) => Unready::new(MemberState::Suspended, refusal)
                 .advise("When the danger is over, run resumecosigner.", &["resumecosigner", peer_name(&me).as_str()]),

@@ -50,6 +50,22 @@ impl NodeFiles {
         Ok(())
     }
 
+    /// Keeps the saved backup settings in the network's directory too, so that backups go on without `-walletdir`.
+    pub(crate) fn copy_backup_settings(&self) {
+        if !self.has_wallet_volume() || self.differs(IDENTITY) {
+            return;
+        }
+        for name in [BACKUP_SETTINGS, BACKUP_DISK] {
+            let spare = self.network_dir.join(name);
+            if let Ok(settings) = fs::read(self.dir.join(name))
+                && !fs::read(&spare).is_ok_and(|copy| copy == settings)
+                && let Err(error) = durable::replace(&spare, &[&settings])
+            {
+                tracing::debug!(file = %spare.display(), %error, "the backup settings could not be copied");
+            }
+        }
+    }
+
     fn create_dir(&self) -> io::Result<()> {
         fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.dir)?;
         self.dir.ancestors().take(2).try_for_each(durable::sync_parent)

@@ -451,7 +451,7 @@ impl WalletHandle for Handle {
 
     async fn quorum_status(&self) -> Result<QuorumStatus> {
         self.query(async |loaded| match loaded.keys() {
-            Some(keys) => status::quorum_status(&keys).await,
+            Some(keys) => status::quorum_status(&keys, &loaded.automatic_backup).await,
             None => QuorumStatus::default(),
         })
         .await

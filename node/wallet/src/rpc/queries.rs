@@ -47,7 +47,8 @@ pub(super) async fn answer(wallet: &LoadedWallet, node: &NodeServices, query: Wa
         Ok(published.await?)
     };
 
-    let backup_file = || wallet.automatic_backup.current_file().map(|file| file.display().to_string());
+    let restore_state = || wallet.keys().as_ref().and_then(crate::status::restore_state);
+    let backup_file = || wallet.automatic_backup.current_file().map(|file| file.path.display().to_string());
 
     let fixed_rate = wallet.payments.fixed_rate();
     let set_fixed_rate = async |SetFixedFeeRate { per_kvb }| {
@@ -83,6 +84,7 @@ pub(super) async fn answer(wallet: &LoadedWallet, node: &NodeServices, query: Wa
             pending.answer(async |AcceptGap| cursor::accept_gap(wallet, node).await).await
         }
         WalletQuery::AwaitCoins(pending) => pending.answer(await_coins).await,
+        WalletQuery::RestoreState(pending) => pending.answer(async |_| Ok(restore_state())).await,
         WalletQuery::CurrentBackupFile(pending) => pending.answer(async |CurrentBackupFile| Ok(backup_file())).await,
         WalletQuery::CursorLimit(pending) => {
             pending.answer(async |CursorLimit(height)| Ok(cursor::limit(wallet, node, height).await)).await

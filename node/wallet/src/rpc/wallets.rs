@@ -66,9 +66,8 @@ impl Wallets for WalletManager {
     async fn unload(&self, name: &str, load_on_startup: Option<bool>) -> Result<LoadOutcome> {
         let name = name.to_owned();
         run(self, async move |this| {
-            let warning = this.loaded(&name).and_then(|wallet| wallet.automatic_backup.unload_warning());
             this.loader().unload(&name).await?;
-            let mut unloaded = LoadOutcome { name: name.clone(), warnings: Vec::from_iter(warning) };
+            let mut unloaded = LoadOutcome { name: name.clone(), warnings: Vec::new() };
             this.startup.set(&name, load_on_startup, &mut unloaded.warnings);
             Ok::<_, RpcError>(unloaded)
         })
@@ -131,7 +130,12 @@ impl Wallets for WalletManager {
             let new = this.loaded(&successor).ok_or(RetirementError::NotLoaded(successor))?;
             let destination = Destination::check(&old, &new.ledger, new.keys(), this.node.options.address_type)?;
             let loaded = this.registry.by_id(old.share_state.wallet());
-            retirement::retire(&old, loaded.as_ref().map(|loaded| loaded.ledger.as_ref()), &destination)
+            retirement::retire(
+                &old,
+                loaded.as_ref().map(|loaded| loaded.ledger.as_ref()),
+                &destination,
+                &new.automatic_backup,
+            )
         })
         .await
     }
@@ -270,7 +274,8 @@ impl Wallets for WalletManager {
     }
 
     fn backup_settings(&self) -> Option<BackupSettings> {
-        Some(target::settings(&self.node.options))
+        let unloaded = self.unloaded_shares().into_iter().map(|name| self.unloaded_backups.status(name));
+        Some(target::settings(&self.node.options, unloaded.collect()))
     }
 
     async fn set_up_cosigner(&self, request: SetupRequest) -> Result<()> {

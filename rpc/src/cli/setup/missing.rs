@@ -50,7 +50,7 @@ pub fn obtain(node: &Node<'_>) -> Result<(), CliError> {
             Remedy::Backup => {
                 backup::restore(node)?;
             }
-            Remedy::Folder => from_folder::restore(node)?,
+            Remedy::Folder => from_folder::restore(node, from_folder::Confirmation::ByMembers)?,
             Remedy::Repair => recover::repair(node)?,
             Remedy::Later => break,
         }

@@ -2,7 +2,7 @@
 
 use std::io::IsTerminal as _;
 
-use super::{backup, console, fallback, policy, recover, recovery_key};
+use super::{backup, console, fallback, policy, recovery_key, rejoin};
 use crate::cli::checklist::{self, Checklist};
 use crate::cli::format::shell_word;
 use crate::cli::members::Members;
@@ -13,7 +13,6 @@ use crate::cli::{CliError, passphrase};
 use crate::json::Value;
 
 /// What the operator has entered for the previous wallets, and need not repeat.
-#[derive(Default)]
 struct Entered {
     /// With whether its wallet has a fallback key, whose renewals need a rule.
     policy: Option<(Value, bool)>,
@@ -21,10 +20,11 @@ struct Entered {
 }
 
 pub fn all(wallets: &[Node<'_>]) -> Result<(), CliError> {
+    let unlocked_with = rejoin::all(wallets)?;
     compare_fingerprints(wallets)?;
     // A script's answers do not expect the optional questions.
     let is_interactive = std::io::stdin().is_terminal();
-    let mut entered = Entered::default();
+    let mut entered = Entered { policy: None, passphrase: unlocked_with.values().next().cloned() };
     for (position, wallet) in wallets.iter().enumerate() {
         if wallets.len() > 1 {
             heading(&format!("Wallet \"{}\"", wallet.wallet.as_deref().unwrap_or_default()));
@@ -33,13 +33,10 @@ pub fn all(wallets: &[Node<'_>]) -> Result<(), CliError> {
             Some(passphrase) => Some(passphrase),
             None => ask_policy_and_passphrase(wallet, &mut entered)?,
         };
-        if wallet.quorum()?.behind {
-            recover::catch_up(wallet)?;
-        }
         if is_interactive && checklist::is_policy_unconfirmed(&wallet.quorum()?) {
             policy::confirm_restored(wallet)?;
         }
-        back_up(wallet, passphrase.as_ref(), is_interactive && position == 0)?;
+        back_up(wallet, passphrase.as_ref().or(unlocked_with.get(&wallet.wallet)), is_interactive && position == 0)?;
         entered.passphrase = passphrase.or(entered.passphrase);
     }
     Ok(())

@@ -15,6 +15,8 @@ use crate::json::Value;
 use crate::recovery_line::{self, Recovery};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
+pub const NEEDS_APPROVAL: &str =
+    "The other operators must approve, with -approve. It then goes on by itself, even if you stop this command.";
 const NOT_REQUESTED: &str = "No share was requested. Check the pasted lines with the other operators.";
 
 /// Has the other members deal this node a share of each wallet that they offer, or of one that it has lost.
@@ -50,17 +52,30 @@ pub fn repair(node: &Node<'_>) -> Result<(), CliError> {
 
 /// Has the other members deal new shares of these wallets, as far as they report this node as a member.
 pub fn repair_known(node: &Node<'_>, names: &[String]) -> Result<(), CliError> {
-    let places = own_places(node)?;
-    for name in names {
-        let Some(Recovery { wallet, fingerprint, lost }) = places.iter().find(|place| place.wallet == *name) else {
-            say(&format!("Wallet \"{name}\" is not restored, and no connected member reports it."));
-            continue;
-        };
-        heading(&format!("Repair the share of wallet \"{name}\""));
+    let mut places = own_places(node)?;
+    places.retain(|place| names.contains(&place.wallet));
+    for name in names.iter().filter(|name| places.iter().all(|place| place.wallet != **name)) {
+        say(&format!("Wallet \"{name}\" is not restored, and no connected member reports it."));
+    }
+    if places.is_empty() {
+        return Ok(());
+    }
+
+    heading("Repair the share");
+    for Recovery { wallet, fingerprint, .. } in &places {
         say(&format!("Wallet \"{wallet}\" has the fingerprint {fingerprint}. The other operators see it in -quorum."));
-        if confirm("Do they see the same wallet fingerprint?")?
-            && request_share(node, wallet, Value::arr([wallet, lost, fingerprint]))?
-        {
+    }
+    if !confirm("Do they see the same wallet fingerprint?")? {
+        return Ok(());
+    }
+
+    // All requests go out before the first is awaited, so that each operator answers once.
+    let request = |place: &Recovery| start_repair(node, Value::arr([&place.wallet, &place.lost, &place.fingerprint]));
+    let refusals = places.iter().map(request).collect::<Result<Vec<_>, _>>()?;
+    for (Recovery { wallet, .. }, refusal) in places.iter().zip(refusals) {
+        let refusal =
+            refusal.filter(|_| own_places(node).is_ok_and(|open| open.iter().any(|place| place.wallet == *wallet)));
+        if refusal.map_or(Ok(true), |refusal| follow_refusal(node, wallet, &refusal))? {
             wait_for_wallet(node, wallet)?;
         }
     }
@@ -117,22 +132,7 @@ pub fn resume(node: &Node<'_>) -> Result<bool, CliError> {
     if follow(node, &change)? { wait_for_wallet(node, name).map(|()| true) } else { Ok(false) }
 }
 
-/// Replaces the stale share of a loaded wallet.
-pub fn catch_up(wallet: &Node<'_>) -> Result<(), CliError> {
-    heading("Catch up with the other members");
-    say("This member's share is out of date, so the others must deal it a new one.");
-    let name = wallet.wallet.clone().unwrap_or_default();
-    // The node may have begun the repair by itself.
-    while wallet.sessions()?.iter().any(|session| session.kind == "redeal") {
-        std::thread::sleep(POLL);
-    }
-    while wallet.quorum()?.behind && !request_share(&wallet.for_wallet(None), &name, Value::arr([&name]))? {
-        ask("Press Enter to try again")?;
-    }
-    Ok(())
-}
-
-fn is_waiting_change(session: &Session) -> bool {
+pub fn is_waiting_change(session: &Session) -> bool {
     session.kind == "change" && session.state == SessionState::UnderWay
 }
 
@@ -175,12 +175,17 @@ fn choose_place(node: &Node<'_>, places: Vec<Recovery>) -> Result<Option<Recover
 
 /// Calls `repairshare` and waits for the approvals that it needs. Returns whether the share has arrived.
 fn request_share(node: &Node<'_>, name: &str, params: Value) -> Result<bool, CliError> {
+    start_repair(node, params)?.map_or(Ok(true), |refusal| follow_refusal(node, name, &refusal))
+}
+
+/// Calls `repairshare`, and returns its error, if any. A repair that needs approval goes on by itself.
+pub fn start_repair(node: &Node<'_>, params: Value) -> Result<Option<String>, CliError> {
     match progress::beside(node, "repairshare", || node.attempt("repairshare", params))? {
         Ok(result) => {
             say_warnings(decode::<Repaired>("repairshare", &result)?.outcome.warnings);
-            Ok(true)
+            Ok(None)
         }
-        Err(refusal) => follow_refusal(node, name, refusal.message()),
+        Err(refusal) => Ok(Some(refusal.message().to_owned())),
     }
 }
 
@@ -199,7 +204,7 @@ pub fn follow_refusal(node: &Node<'_>, name: &str, error: &str) -> Result<bool, 
 
 /// Waits for the end of a change that needs approvals. Returns whether it succeeded.
 fn follow(node: &Node<'_>, change: &Session) -> Result<bool, CliError> {
-    say("The other operators must approve, with -approve. It then goes on by itself, even if you stop this command.");
+    say(NEEDS_APPROVAL);
     let mut status = StatusLine::default();
     let mut asked: Vec<String> = Vec::new();
     loop {

@@ -44,7 +44,7 @@ pub fn save(settings: &BackupSettings, key: BackupKey, usual: Option<PathBuf>) -
         _ => ask_folder(usual)?,
     };
     if let Some(earlier) = settings.directory.as_ref().filter(|earlier| Path::new(earlier) != backupdir) {
-        say(&format!("The node no longer watches {earlier}. Destroy the backups there once the new ones are written."));
+        say(&format!("The node no longer watches {earlier}. The guide to backups says when the files there may go."));
     }
     let file = Path::new(&settings.settings_file);
     let json = serde_json::to_vec_pretty(&BackupSettingsFile { backupdir, backupkey: key.to_string() });
@@ -70,7 +70,7 @@ fn ask_folder(usual: Option<PathBuf>) -> Result<PathBuf, CliError> {
 }
 
 /// `None` if the operator enters nothing.
-fn ask_key(alternative: &str) -> Result<Option<BackupKey>, CliError> {
+pub fn ask_key(alternative: &str) -> Result<Option<BackupKey>, CliError> {
     say("With a recovery key, this node backs up every wallet by itself. Each operator needs a key of their own.");
     say("Make one on another machine, with: keyless-recover --new-key");
     loop {
@@ -107,8 +107,17 @@ pub fn change(node: &Node<'_>) -> Result<(), CliError> {
     }
     let Some(key) = ask_key("changes nothing")? else { return Ok(()) };
     save(&settings, key, settings.directory.as_ref().map(PathBuf::from))?;
+
+    let mut is_verified = true;
     for name in member_wallets(node)? {
-        wait_for_file(&node.for_wallet(Some(&name)))?;
+        let wallet = node.for_wallet(Some(&name));
+        wait_for_file(&wallet)?;
+        is_verified &= wallet.quorum()?.backup_verified;
+    }
+    is_verified &= wait_for_unloaded(node)?;
+
+    if !is_verified {
+        say("Keep all earlier backups and their words until every wallet's new backup is verified.");
     }
     if settings.key_fingerprint.is_some_and(|old| old != key.fingerprint().to_string()) {
         say(
@@ -116,6 +125,29 @@ pub fn change(node: &Node<'_>) -> Result<(), CliError> {
         );
     }
     Ok(())
+}
+
+/// Waits for the backups of the wallets that are not loaded, and names each. Returns whether all are verified.
+fn wait_for_unloaded(node: &Node<'_>) -> Result<bool, CliError> {
+    let started = Instant::now();
+    let mut unloaded = settings(node)?.unloaded;
+    while unloaded.iter().any(|row| row.backup_file.is_none()) && started.elapsed() < FAILURE_PATIENCE {
+        std::thread::sleep(POLL);
+        unloaded = settings(node)?.unloaded;
+    }
+
+    for row in &unloaded {
+        let name = &row.wallet;
+        say(&match &row.backup_file {
+            Some(file) => format!("Wallet \"{name}\", which is not loaded, is backed up in {file}."),
+            None => format!("Wallet \"{name}\", which is not loaded, has no such backup yet."),
+        });
+        row.failure.iter().for_each(|failure| say(failure));
+        if !row.backup_verified {
+            say("Until you load and unlock it, its backup is not verified, and needs the passphrase beside the words.");
+        }
+    }
+    Ok(unloaded.iter().all(|row| row.backup_verified))
 }
 
 /// Waits until the wallet has a backup under the current settings. Returns false at once if the node has no recovery key.

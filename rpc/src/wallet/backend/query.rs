@@ -104,6 +104,7 @@ queries! {
         scans::CursorLimit,
         scans::LockTimeHeight,
         shares::CurrentBackupFile,
+        quorum::RestoreState,
     }
 }
 

@@ -168,6 +168,9 @@ warnings! {
     RetirementUnconfirmed = "retirement_unconfirmed", Warning:
         "This member retired the wallet after its backup was made."
         => "Confirm the retirement" ["retirewallet", "<successor>"];
+    BackupKeyShared = "backup_key_shared", Warning:
+        "Several members use the same recovery key."
+        => "Give each member a recovery key of its own" ["-setup", "backups"];
 }
 
 impl WarningKind {

@@ -134,6 +134,15 @@ fn share_in(plaintext: &[u8], length: Option<usize>, epoch: &Epoch, source: &str
     Some(others.find(|share| share.roots[1].is_some()).unwrap_or(share))
 }
 
+/// Like [`shares`], for the share in the sealed box of an encrypted backup.
+pub fn unsealed_share(plaintext: &[u8], epochs: &[&Epoch], source: &str) -> Result<Vec<(usize, Share)>, BackupError> {
+    let fit = |(position, epoch): (usize, &&Epoch)| {
+        Some((position, share_in(plaintext, Some(plaintext.len()), epoch, source)?))
+    };
+    let shares = Vec::from_iter(epochs.iter().enumerate().filter_map(fit));
+    if shares.is_empty() { Err(BackupError::Lost) } else { Ok(shares) }
+}
+
 /// The shares that fit these epochs, each with the position of its epoch. There is at least one.
 pub fn shares(
     file: &[u8],

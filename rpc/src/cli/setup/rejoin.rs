@@ -1,0 +1,206 @@
+//! Waits until restored and outdated shares can sign again, and says what each waits for.
+//!
+//! All wallets proceed together, so that each other operator is asked once.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use keyless_api::quorum::{Member, MemberState, QuorumInfo, Restored};
+
+use super::recover::{NEEDS_APPROVAL, is_waiting_change, start_repair};
+use crate::cli::members::Members;
+use crate::cli::node::{Node, POLL, is_locked};
+use crate::cli::passphrase::{self, Passphrase};
+use crate::cli::terminal::{StatusLine, ask, heading, say};
+use crate::cli::{CliError, approve, progress};
+use crate::json::Value;
+
+const REPAIR_RETRY: Duration = Duration::from_secs(10);
+/// A member that is being restored lacks its other wallets for a moment.
+const ERASED_AFTER: Duration = Duration::from_secs(15);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Need {
+    /// Other members must confirm the epoch.
+    Confirmation,
+    /// After a forced restore, more members of the epoch must be restored.
+    Partners,
+    Repair,
+}
+
+fn need_of(quorum: &QuorumInfo) -> Option<Need> {
+    let is_partner = |member: &&Member| member.is_self || (member.online && member.epoch == Some(quorum.epoch));
+    let has_partners = quorum.members.iter().filter(is_partner).count() >= usize::from(quorum.threshold);
+    match quorum.restored {
+        _ if quorum.removed => None,
+        Some(Restored::Forced) if !has_partners => Some(Need::Partners),
+        _ if quorum.behind => Some(Need::Repair),
+        Some(Restored::Unconfirmed) => Some(Need::Confirmation),
+        _ => None,
+    }
+}
+
+/// One wallet that does not sign yet.
+struct Waiting<'a> {
+    wallet: &'a Node<'a>,
+    /// When a repair was last requested, and why that has failed.
+    repair: Option<(Instant, Option<String>)>,
+    /// The change that waits for approval.
+    change: Option<String>,
+    /// When a connected member last had a share, or none was connected.
+    plausible_at: Instant,
+}
+
+/// Returns the passphrases that the operator has typed, by wallet.
+pub fn all(wallets: &[Node<'_>]) -> Result<BTreeMap<Option<String>, Passphrase>, CliError> {
+    let mut passphrases: BTreeMap<Option<String>, Passphrase> = BTreeMap::new();
+    let mut waiting = Vec::new();
+    for wallet in wallets {
+        if need_of(&wallet.quorum()?).is_none() {
+            continue;
+        }
+        if is_locked(&wallet.get("getwalletinfo")?) {
+            heading("Unlock the share");
+            let Some(typed) = passphrase::unlock_after(wallet, passphrases.values().next().cloned())? else { continue };
+            passphrases.insert(wallet.wallet.clone(), typed);
+        }
+        waiting.push(Waiting { wallet, repair: None, change: None, plausible_at: Instant::now() });
+    }
+
+    if let Some(first) = waiting.first() {
+        heading("Catch up with the other members");
+        wait(&first.wallet.for_wallet(None), &mut waiting, wallets.len())?;
+    }
+    Ok(passphrases)
+}
+
+fn wait(node: &Node<'_>, waiting: &mut [Waiting<'_>], wallet_count: usize) -> Result<(), CliError> {
+    let mut status = StatusLine::default();
+    let mut said: Vec<String> = Vec::new();
+    let mut asked = Vec::new();
+    let mut was_done = false;
+    loop {
+        let mut lines = Vec::new();
+        let mut open = Vec::new();
+        for one in waiting.iter_mut() {
+            let quorum = one.wallet.quorum()?;
+            if let Some(need) = need_of(&quorum) {
+                lines.extend(one.advance(node, &quorum, need)?);
+                open.push((quorum.wallet, one.plausible_at.elapsed() > ERASED_AFTER));
+            }
+        }
+
+        // A folder also holds the wallets that the quorum has erased, which nobody will confirm.
+        let is_done = open.len() < wallet_count && open.iter().all(|(_, is_erased)| *is_erased);
+        // Twice, because the members' proof of a rollback may follow their confirmation.
+        if is_done && was_done {
+            status.clear();
+            for (name, _) in open {
+                say(&format!(
+                    "No connected member has wallet \"{name}\". If it was erased on purpose, run deleteshare here too."
+                ));
+            }
+            return Ok(());
+        }
+        was_done = is_done;
+
+        said.retain(|line| lines.contains(line));
+        for line in lines {
+            if !said.contains(&line) {
+                status.clear();
+                say(&line);
+                said.push(line);
+            }
+        }
+        // A member that was rolled back must approve its own repair.
+        approve::answer_new(node, &["repair", "takeshare"], &mut asked, &mut status)?;
+        status.show(&progress::newest_session(node)?.unwrap_or_else(|| "Waiting for the other members".to_owned()));
+        std::thread::sleep(POLL);
+    }
+}
+
+impl Waiting<'_> {
+    /// Does what this node can do, and returns the lines that say what it waits for.
+    fn advance(&mut self, node: &Node<'_>, quorum: &QuorumInfo, need: Need) -> Result<Vec<String>, CliError> {
+        let others = Vec::from_iter(quorum.members.iter().filter(|member| !member.is_self));
+        let online = Vec::from_iter(others.iter().filter(|member| member.online));
+        if online.is_empty()
+            || online.iter().any(|member| member.state != Some(MemberState::NoShare) || member.epoch.is_some())
+        {
+            self.plausible_at = Instant::now();
+        }
+
+        let members = Members::load(node)?;
+        let describe = |member: &&Member| match (member.online, member.epoch) {
+            (false, _) => format!("{} is not connected", members.short(&member.peerid)),
+            (true, None) => format!("{} reports no share", members.short(&member.peerid)),
+            (true, Some(epoch)) => format!("{} has epoch {epoch}", members.short(&member.peerid)),
+        };
+        let states = Vec::from_iter(others.iter().map(describe)).join(", ");
+        let QuorumInfo { wallet, epoch, threshold, .. } = quorum;
+        let force = node.command("-setup restore force");
+        let if_lost = format!("If all their machines are lost too, stop with Ctrl-C and run: {force}");
+
+        let mut lines = match need {
+            Need::Confirmation => vec![
+                format!(
+                    "Wallet \"{wallet}\" signs nothing until {} of the members that were not lost confirm epoch {epoch}: {states}.",
+                    threshold - 1
+                ),
+                "Call the other operators: a firewall looks like a total loss. This goes on once their nodes answer."
+                    .to_owned(),
+                if_lost,
+            ],
+            Need::Partners => vec![
+                format!("Wallet \"{wallet}\" waits until {threshold} members have restored epoch {epoch}: {states}."),
+                format!("To choose another epoch, stop with Ctrl-C and run again: {force}"),
+            ],
+            Need::Repair => {
+                let stale = format!(
+                    "This member's share is out of date in \"{wallet}\", so the others must deal it a new one."
+                );
+                match self.request_repair(node, wallet)? {
+                    Some(failure) => vec![stale, format!("Not yet: {failure}"), if_lost],
+                    None => {
+                        [stale].into_iter().chain(self.change.as_ref().map(|_| NEEDS_APPROVAL.to_owned())).collect()
+                    }
+                }
+            }
+        };
+        if online.len() < others.len() {
+            lines.push(format!(
+                "If an address has changed, exchange the setup codes that getcosignerinfo shows: {}",
+                node.command("addcosigner <code>")
+            ));
+        }
+        Ok(lines)
+    }
+
+    /// Keeps a repair under way. Returns why the last request has failed, while none is.
+    fn request_repair(&mut self, node: &Node<'_>, name: &str) -> Result<Option<String>, CliError> {
+        let mut sessions = node.sessions()?;
+        sessions.retain(|session| session.wallet.as_deref() == Some(name));
+        if let Some(change) = sessions.iter().find(|session| is_waiting_change(session)) {
+            self.change = Some(change.id.clone());
+            self.repair = None;
+            return Ok(None);
+        }
+
+        // An operator may have rejected the repair, so it is not repeated unasked.
+        let ended = self.change.take().and_then(|id| sessions.iter().find(|session| session.id == id));
+        if let Some(error) = ended.and_then(|session| session.error.as_ref()) {
+            say(&format!("The request failed: {error}"));
+            ask("Press Enter to try again")?;
+        }
+
+        // The node may have begun the repair by itself.
+        let is_dealing = sessions.iter().any(|session| session.kind == "redeal");
+        let is_due = self.repair.as_ref().is_none_or(|(at, _)| at.elapsed() > REPAIR_RETRY);
+        if is_due && !is_dealing && self.wallet.quorum()?.behind {
+            let failure = start_repair(node, Value::arr([name]))?;
+            self.repair = Some((Instant::now(), failure));
+            return self.request_repair(node, name);
+        }
+        Ok(self.repair.as_ref().and_then(|(_, failure)| failure.clone()))
+    }
+}
