@@ -1,12 +1,14 @@
 /* Preloaded into a node, this stands in for drives that need no mount.
  *
  * Below a directory named "exfat", all files have mode 0777, and chmod and hard links fail.
+ * A look at a directory named "nas" blocks while the file in KEYLESS_NAS_HANGS exists.
  */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
 #include <limits.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -26,7 +28,13 @@ static int refuse(void) {
     return -1;
 }
 
+static void wait_for_nas(const char *path) {
+    const char *hangs = getenv("KEYLESS_NAS_HANGS");
+    while (hangs && path && strstr(path, "/nas") && access(hangs, F_OK) == 0) usleep(50000);
+}
+
 int statx(int fd, const char *path, int flags, unsigned mask, struct statx *found) {
+    wait_for_nas(path);
     int result = REAL(statx)(fd, path, flags, mask, found);
     if (result == 0 && (is_exfat(path) || is_open_on_exfat(fd))) found->stx_mode |= 0777;
     return result;

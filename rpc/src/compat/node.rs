@@ -25,7 +25,6 @@ pub(crate) async fn call(ctx: &Ctx, method: &'static str, params: String) -> Res
         "logging" if !is_strict() => logging(ctx, &params).await,
         "getmempoolancestors"
         | "getmempooldescendants"
-        | "getmempoolentry"
         | "getrawmempool"
         | "getrawtransaction"
         | "submitpackage"
@@ -36,6 +35,15 @@ pub(crate) async fn call(ctx: &Ctx, method: &'static str, params: String) -> Res
             sizes::complete(ctx, method, &params, text).await
         }
         _ => ctx.kernel(method, params).await,
+    }
+}
+
+/// Completes the reply of a handler that runs on the connection's own thread.
+pub(crate) fn complete_brief(ctx: &Ctx, method: &str, text: String) -> Result<String, RpcError> {
+    if method == "getmempoolentry" && !ctx.services.control.is_strict() {
+        sizes::complete_entry(&text)
+    } else {
+        Ok(text)
     }
 }
 

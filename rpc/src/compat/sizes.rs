@@ -17,7 +17,6 @@ pub(super) async fn complete(ctx: &Ctx, method: &str, params: &str, text: String
 
     let mut reply = parse(&text)?;
     match method {
-        "getmempoolentry" => add_to_entry(&mut reply),
         "getrawtransaction" => add_if_in_mempool(ctx, &mut reply).await?,
         "testmempoolaccept" => add_to_results(&mut reply, &transactions(params, "rawtxs")?),
         "submitpackage" => {
@@ -28,6 +27,13 @@ pub(super) async fn complete(ctx: &Ctx, method: &str, params: &str, text: String
         _ => rows(&mut reply).into_iter().for_each(add_to_entry),
     }
     Ok(reply.compact())
+}
+
+/// The same for `getmempoolentry`.
+pub(super) fn complete_entry(text: &str) -> Result<String, RpcError> {
+    let mut entry = parse(text)?;
+    add_to_entry(&mut entry);
+    Ok(entry.compact())
 }
 
 fn rows(list: &mut Value) -> Vec<&mut Value> {

@@ -157,7 +157,8 @@ fn with_general_reason(method: &Method, failed: Explained) -> Explained {
 fn run_brief(method: &'static Method, params: &Params<'_>, extensions: &Extensions) {
     let (Some(ctx), Some(slot)) = (extensions.get::<Ctx>(), extensions.get::<Slot>()) else { return };
     let outcome = ctx.services.kernel.execute(method.name, params.as_str().unwrap_or("[]"), &ctx.user, &ctx.uri);
-    let _ = slot.set(outcome.map_err(Explained::from));
+    let completed = outcome.and_then(|text| compat::node::complete_brief(ctx, method.name, text));
+    let _ = slot.set(completed.map_err(Explained::from));
 }
 
 async fn bind(method: &'static Method, params: &str, ctx: &Ctx) -> Result<Args, RpcError> {

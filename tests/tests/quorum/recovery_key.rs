@@ -175,6 +175,10 @@ fn two_folders_and_their_words_give_every_wallet_and_nothing_else_does() {
     fs::create_dir(company.offline.path("unmounted")).unwrap();
     assert!(company.offline.refused("--words-file bob.words bob unmounted").contains("without encrypted backups"));
     company.offline.write("typo.words", company.words("bob").replacen(" 3. ", " 3. x", 1));
+    assert!(
+        company.offline.refused("--words-file typo.words bob").contains("word 3 was wrong or missing, and is repaired")
+    );
+    company.offline.write("typo.words", company.words("bob").replace("3. ", "3. x"));
     assert!(company.offline.refused("--words-file typo.words bob").contains("word 3 is not in the word list"));
 
     // A cut file gives way to the epoch before, and its node replaces it at the next start.

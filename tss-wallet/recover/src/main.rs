@@ -118,7 +118,12 @@ fn verify(options: &Options) -> Result<(), Failure> {
         let inputs = Inputs::read(options, &others, decrypted)?;
         output::print(&report::describe(&inputs, &options.scan)?)?;
         let best = group::best(&inputs.groups);
+        let best_exists = best.is_ok();
         verdicts.push(best.and_then(|(best, _)| group::later_imports(&best, &inputs.groups).map_or(Ok(()), Err)));
+        // A folder has many epochs, but files that somebody named as one set should be of one.
+        if !others.is_empty() && best_exists {
+            verdicts.push(group::single(&inputs.groups).map(drop));
+        }
         is_faultless &= inputs.are_faultless();
     }
 

@@ -68,8 +68,8 @@ fn describe_group(group: &Group, inputs: &Inputs) -> Vec<String> {
     }
     lines.push(match group.missing() {
         0 => "  These shares are enough to recover the keys. Do not keep them in one place.".to_owned(),
-        _ if inputs.groups.iter().any(|other| other.missing() == 0 && other.epoch.is_same_wallet(epoch)) => {
-            "  Too few members have this epoch, so recovery uses another.".to_owned()
+        missing if inputs.groups.iter().any(|other| other.missing() == 0 && other.epoch.is_same_wallet(epoch)) => {
+            format!("  Recovery uses another epoch, because this one needs {missing} more.")
         }
         1 => "  Recovery needs 1 more share of this epoch.".to_owned(),
         missing => format!("  Recovery needs {missing} more shares of this epoch."),

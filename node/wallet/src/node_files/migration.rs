@@ -25,11 +25,13 @@ impl NodeFiles {
     pub fn find_identity(&self) -> Result<PathBuf, NodeFilesError> {
         self.check_format()?;
         if self.has_wallet_volume() {
-            return if is_present(&self.identity()) {
-                Ok(self.identity())
-            } else {
-                self.in_network_dir().find_identity()
-            };
+            if is_present(&self.identity()) {
+                return Ok(self.identity());
+            }
+            // A new identity is not made where other users could read it.
+            let spare = self.in_network_dir().find_identity()?;
+            let may_use_spare = is_present(&spare) || keyless_durable::keeps_modes(&self.network_dir);
+            return Ok(if may_use_spare { spare } else { self.identity() });
         }
         let unmoved = self.pending_moves()?.into_iter().find(|file| file.new == self.identity());
         Ok(unmoved.map_or_else(|| self.identity(), |file| file.old))

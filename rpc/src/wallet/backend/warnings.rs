@@ -170,7 +170,7 @@ warnings! {
         => "Confirm the retirement" ["retirewallet", "<successor>"];
     BackupKeyShared = "backup_key_shared", Warning:
         "Several members use the same recovery key."
-        => "Give each member a recovery key of its own" ["-setup", "backups"];
+        => "Give each member a recovery key of its own, with keyless-cli -setup backups" [];
 }
 
 impl WarningKind {
