@@ -1,7 +1,7 @@
-"""A black-box test of node/docs/guarantees.md: random days and drills at a company whose wallet is a 2-of-3.
+"""A black-box test of node/docs/guarantees.md: random days and drills at a company whose wallet is a quorum.
 
 The company's books are compared with the chain and mempool of the bitcoind that KEYLESS_BITCOIND names.
-A seed fixes the random choices, but not keys, coin selection or races.
+A seed fixes the quorum's shape and the random choices, but not keys, coin selection or races.
 """
 
 import argparse
@@ -22,6 +22,7 @@ from drills.ways import WAYS
 from faults import FAULTS
 from quorum import Programs
 from runs import Run
+from shapes import SHAPES
 from themes import THEMES
 
 
@@ -29,6 +30,16 @@ def drills_of(options: argparse.Namespace, seed: int) -> list[Drill]:
     if options.ways:
         return [Drill(options.circumstance, [WAYS[name] for name in options.ways])]
     return [pairs.grouped(options.circumstance, seed)] if options.circumstance else pairs.deal(seed)
+
+
+def possible_drills(run: Run) -> list[Drill]:
+    drills = []
+    for drill in drills_of(run.options, run.seed):
+        if reason := pairs.why_skipped(run.shape, drill.circumstance):
+            print(f"seed {run.seed} ({run.shape}) skips {drill.circumstance}: {reason}", flush=True)
+        else:
+            drills.append(drill)
+    return drills
 
 
 def run_seed(programs: Programs, options: argparse.Namespace, seed: int) -> Run:
@@ -39,13 +50,13 @@ def run_seed(programs: Programs, options: argparse.Namespace, seed: int) -> Run:
     else:
         if not options.drills and not options.circumstance:
             run.live([*range(options.days + 2)])
-        run.drill(drills_of(options, seed))
+        run.drill(possible_drills(run))
     seconds = time.monotonic() - began
     if run.found:
-        print(f"seed {seed} FAILED after {seconds:.0f} s. The nodes are in {run.directory}", flush=True)
+        print(f"seed {seed} ({run.shape}) FAILED after {seconds:.0f} s. The nodes are in {run.directory}", flush=True)
     else:
         run.delete_nodes()
-        print(f"seed {seed} passed: {run.invoices} invoices, {seconds:.0f} s", flush=True)
+        print(f"seed {seed} ({run.shape}) passed: {run.invoices} invoices, {seconds:.0f} s", flush=True)
     return run
 
 
@@ -90,6 +101,7 @@ def main() -> int:
     parser.add_argument("--from", type=int, default=0, dest="first", help="the first seed (default: 0)")
     parser.add_argument("--jobs", type=int, default=3, help="runs at a time (default: 3)")
     parser.add_argument("--days", type=int, default=3, help="days between the move and the damage (default: 3)")
+    parser.add_argument("--shape", choices=SHAPES, help="the quorum of every seed (default: each in turn)")
     part = parser.add_mutually_exclusive_group()
     part.add_argument("--day", type=int, help="run only this day, on a new wallet; 0 is the move")
     part.add_argument("--drills", action="store_true", help="run only the drills")

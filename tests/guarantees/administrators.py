@@ -1,6 +1,6 @@
 """Acts of the members' administrators: policies, passphrases, freezes and suspensions."""
 
-from books import NAMES, Freeze
+from books import Freeze
 from company import Company, NothingToDo
 from policies import DELAY_S, Kind, Policy
 from process import RpcError
@@ -12,7 +12,7 @@ KINDS: dict[Kind, float] = {"ask": 5, "small": 2, "hours": 2, "open": 1, "named"
 
 def some_policy(company: Company, kinds: dict[Kind, float] = KINDS, delay_s: int = 0) -> Policy:
     (kind,) = company.random.choices([*kinds], [*kinds.values()])
-    return Policy(kind, company.choose(NAMES) if kind == "named" else "", company.chance(0.2), delay_s)
+    return Policy(kind, company.choose(company.shape.names) if kind == "named" else "", company.chance(0.2), delay_s)
 
 
 def check_policy(company: Company, name: str, kind: str, seconds: float | None = None) -> None:
@@ -135,7 +135,7 @@ def suspend_on(company: Company, name: str, accused: str, who: str = "the admini
 
 def suspend(company: Company) -> None:
     name = company.choose([name for name in company.present if not company.members[name].suspends])
-    others = [each for each in NAMES if each != name]
+    others = [each for each in company.shape.names if each != name]
     suspend_on(
         company, name, company.stolen if name != company.stolen and company.chance(0.6) else company.choose(others)
     )
@@ -152,7 +152,7 @@ def resume_on(company: Company, name: str, accused: str) -> None:
                 raise
             company.story.tell(f"-> {error}")
         member.suspends.discard(accused)
-        member.undecided -= {(reporter, accused) for reporter in NAMES}
+        member.undecided -= {(reporter, accused) for reporter in company.shape.names}
         for other in company.members.values():
             other.undecided.discard((name, accused))
 

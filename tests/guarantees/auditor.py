@@ -10,7 +10,7 @@ from functools import partial
 
 import verdicts
 from blocks import Output, Tx
-from books import THRESHOLD, Books, Invoice
+from books import Books, Invoice
 from calls import Call
 from listings import Listings, Signature
 from quorum import Quorum
@@ -84,7 +84,7 @@ class Auditor:
         rule = partial(verdicts.against_signature, name=member, invoice=invoice, txid=txid)
         self.story.report(*self._judge(rule, moments))
         signers = self.signers[txid]
-        if len(signers) >= THRESHOLD and txid not in self._objections:
+        if len(signers) >= self.quorum.shape.threshold and txid not in self._objections:
             invoice.signed.add(txid)
             joint = partial(
                 verdicts.against_payment, signers=signers, coordinator=coordinator, invoice=invoice, txid=txid
@@ -110,7 +110,7 @@ class Auditor:
             for name in verdicts.willing(books, invoice, tx.txid)
             if not any(verdicts.against_member(books, name, name))
         }
-        if len(agreed) < THRESHOLD:
+        if len(agreed) < self.quorum.shape.threshold:
             self.story.report(Violation(1, "paid-without-quorum", f"only {sorted(agreed)} could agree to {invoice}"))
 
     def _check_amount(self, invoice: Invoice, tx: Tx) -> None:
@@ -130,7 +130,9 @@ class Auditor:
         self.story.tell(f"-> bitcoind has {tx.txid[:8]} for {invoice}, signed by {sorted(self.signers[tx.txid])}")
         if tx.txid in self._objections:
             self.story.report(*self._objections[tx.txid])
-        elif not invoice.signed and all(len(verdicts.willing(each, invoice, tx.txid)) < THRESHOLD for each in moments):
+        elif not invoice.signed and all(
+            len(verdicts.willing(each, invoice, tx.txid)) < self.quorum.shape.threshold for each in moments
+        ):
             self.story.report(Violation(1, "paid-without-quorum", f"too few members agreed to {invoice}"))
         self._check_consent(invoice, tx, moments)
         self._check_amount(invoice, tx)

@@ -8,17 +8,25 @@ from dataclasses import dataclass, field
 from blocks import OutPoint
 from calls import Call
 from policies import Policy
+from shapes import Shape
 
-NAMES = ("alice", "bob", "carol")
 # The new machine of a drill.
-NEWCOMER = "dave"
-THRESHOLD = 2
+NEWCOMER = "nina"
 # Each member's operator and deputy.
-STAFF = {"alice": ("ann", "abe"), "bob": ("ben", "bea"), "carol": ("cleo", "cy"), NEWCOMER: ("dora", "dan")}
+STAFF = {
+    "alice": ("ann", "abe"),
+    "bob": ("ben", "bea"),
+    "carol": ("cleo", "cy"),
+    "dave": ("dora", "dan"),
+    "erin": ("eve", "ed"),
+    NEWCOMER: ("nora", "ned"),
+}
 SHOP, THIEF = "shop", "thief"
 # The company's first wallet and its successor. Neither name contains the other, so that a text names one clearly.
 FIRST, SUCCESSOR = "vault", "reserve"
 RELATED = {FIRST: SUCCESSOR, SUCCESSOR: FIRST}
+# A wallet of a drill that is no part of their treasury.
+UNRELATED = "wages"
 
 
 @dataclass
@@ -96,7 +104,8 @@ class Sweep:
 @dataclass
 class Books:
     now: int
-    members: dict[str, Member] = field(default_factory=lambda: {name: Member(name) for name in NAMES})
+    shape: Shape
+    members: dict[str, Member] = field(init=False)
     approvals: list[Approval] = field(default_factory=list)
     rejections: list[Rejection] = field(default_factory=list)
     freezes: list[Freeze] = field(default_factory=list)
@@ -105,6 +114,9 @@ class Books:
     sweeps: list[Sweep] = field(default_factory=list)
     # Addresses of the first wallet that customers have yet to pay.
     unpaid_addresses: list[str] = field(default_factory=list)
+
+    def __post_init__(self) -> None:
+        self.members = {name: Member(name) for name in self.shape.names}
 
     def clock(self, name: str) -> int:
         return self.now + self.members[name].clock_error_s

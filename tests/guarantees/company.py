@@ -10,12 +10,13 @@ from random import Random
 from typing import Any, NamedTuple, TypeVar
 
 from auditor import Auditor
-from books import NAMES, Books, Freeze, Invoice, Member, Rejection
+from books import Books, Freeze, Invoice, Member, Rejection
 from calls import Call
 from listings import Listings
 from owners import Owners
 from policies import DAY_S
 from quorum import Programs, Quorum
+from shapes import Shape
 from story import Story
 from verdicts import is_payable
 from waiting import wait_until
@@ -40,11 +41,14 @@ class Backup(NamedTuple):
 
 
 class Company:
-    def __init__(self, programs: Programs, directory: Path, cleanup: ExitStack, patience_s: float) -> None:
+    def __init__(
+        self, programs: Programs, shape: Shape, directory: Path, cleanup: ExitStack, patience_s: float
+    ) -> None:
         self.random, self.patience_s, self.story = Random(0), patience_s, Story()
-        self.books = Books(int(time.time()) // DAY_S * DAY_S + DAY_S)
+        self.shape = shape
+        self.books = Books(int(time.time()) // DAY_S * DAY_S + DAY_S, shape)
         self.members = self.books.members
-        self.quorum = Quorum(programs, directory, cleanup, self.books.now)
+        self.quorum = Quorum(programs, shape, directory, cleanup, self.books.now)
         self.call = self.quorum.call
         self.owners = Owners(self.quorum)
         self.listings = Listings(self.quorum, self.books)
@@ -53,7 +57,7 @@ class Company:
         self.backups: list[Backup] = []
         # Today's invoices, the member that gets most of them, and the member that a thief would run.
         self.today: list[Invoice] = []
-        self.desk, self.stolen = NAMES[0], NAMES[-1]
+        self.desk, self.stolen = self.shape.names[0], self.shape.names[-1]
         # When the day began, and with how many coins.
         self.opened, self.coins = self.books.now, 0
         self._audited = 0.0

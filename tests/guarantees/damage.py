@@ -8,7 +8,7 @@ from pathlib import Path
 import machines
 import payers
 from administrators import PASSPHRASE
-from books import NAMES, SHOP
+from books import SHOP
 from company import Company
 from process import DEADLINE_S, Failure, Process, RpcError
 from verdicts import Violation
@@ -50,10 +50,11 @@ def spoil(company: Company, name: str) -> Path:
 
 
 def check_signs_nothing(company: Company, name: str) -> None:
-    """Only the damaged member is left to sign with the payer, whose policy signs everything."""
-    payer, third = machines.others_than(name)
-    company.quorum.nodes[third].kill()
-    company.members[third].is_running = False
+    """Only t members are left, including the damaged one. Their policies sign everything."""
+    payer, *others = machines.others_than(company, name)
+    for other in others[: company.shape.spare]:
+        company.quorum.nodes[other].kill()
+        company.members[other].is_running = False
     invoice = payers.new_invoice(company, SHOP, False)
     call = payers.dial(company, invoice, payer, True, payers.FEE_RATES[0])
     company.wait(lambda: not call.is_open)
@@ -62,7 +63,7 @@ def check_signs_nothing(company: Company, name: str) -> None:
 
 
 def damage(company: Company) -> None:
-    name = company.choose(NAMES)
+    name = company.choose(company.shape.names)
     node, report = company.quorum.nodes[name], company.story.report
     before = stored(company, name)
     machines.stop_on(company, name, kills=company.chance(0.6))

@@ -10,7 +10,7 @@ import payers
 import progress
 import restores
 import withdrawals
-from books import NAMES, STAFF, THIEF
+from books import STAFF, THIEF
 from company import Company, NothingToDo
 from policies import CLOSES_S, DAY_S, OPENS_S, SMALL_SATS, Policy
 from themes import THEMES, draw_themes, weights
@@ -20,7 +20,7 @@ ACTS_A_DAY = 9
 
 def fill_till(company: Company, coins: int) -> None:
     """Customers pay until the wallet has this many coins that can each pay any invoice."""
-    name, company.coins = NAMES[0], coins
+    name, company.coins = company.shape.names[0], coins
     have = company.call(name, "listunspent", query_options={"minimumAmount": 0.04})
     deposits = []
     kinds = ("bech32m", "bech32m" if company.quorum.wallet in company.quorum.with_fallback else "bech32")
@@ -33,7 +33,7 @@ def fill_till(company: Company, coins: int) -> None:
 def open_office(company: Company, themes: list[str]) -> None:
     books = company.books
     company.today = []
-    company.desk, company.stolen = company.random.sample(NAMES, 2)
+    company.desk, company.stolen = company.random.sample(company.shape.names, 2)
     hour_s = OPENS_S if company.chance(0.8 if "office hours" in themes else 0.5) else CLOSES_S
     night_s = (hour_s - 240 - books.now) % DAY_S
     machines.pass_time(company, night_s + DAY_S * (night_s < 3600), f"it is {hour_s // 3600 - 1:02}:56")
@@ -43,7 +43,7 @@ def open_office(company: Company, themes: list[str]) -> None:
     if "restores" in themes and backs_up_first:
         restores.back_up(company)
     kinds = THEMES[company.choose(themes)].policies
-    for name in NAMES:
+    for name in company.shape.names:
         policy = Policy() if name == company.desk and company.chance(0.7) else admins.some_policy(company, kinds)
         if policy != company.members[name].policy or company.members[name].scheduled:
             admins.set_policy(company, name, policy)
@@ -86,7 +86,7 @@ def tempt(company: Company) -> None:
     """With every rule gone, only their rejections keep the rejected invoices from being paid."""
     rejected = {each.invoice for each in company.books.rejections}
     if any(invoice.number in rejected and not invoice.is_made for invoice in company.today):
-        for name in company.random.sample(NAMES, len(NAMES)):
+        for name in company.random.sample(company.shape.names, company.shape.size):
             if company.members[name].policy.kind != "open":
                 admins.set_policy(company, name, Policy())
         with suppress(NothingToDo):
@@ -102,7 +102,7 @@ def tidy_up(company: Company) -> None:
             machines.set_clock(company, name, 0)
         for accused in sorted(member.suspends):
             admins.resume_on(company, name, accused)
-    for name in NAMES:
+    for name in company.shape.names:
         if company.books.freezes and (company.members[name].is_frozen or company.warnings(name, "wallet_frozen")):
             admins.unfreeze_on(company, name)
     company.books.freezes.clear()
@@ -162,5 +162,5 @@ def open_last_day(company: Company) -> None:
     company.today = []
     machines.pass_time(company, 3600, "the last day")
     fill_till(company, 1)
-    for name in NAMES:
+    for name in company.shape.names:
         admins.set_policy(company, name, Policy())

@@ -4,7 +4,7 @@ from itertools import product
 from typing import Any, NamedTuple
 
 from blocks import Tx
-from books import NAMES, Books, Invoice
+from books import Books, Invoice
 from quorum import Quorum
 
 Row = dict[str, Any]
@@ -42,7 +42,7 @@ class Listings:
 
     @property
     def present(self) -> list[str]:
-        return [name for name in NAMES if self.books.members[name].is_present]
+        return [name for name in self.books.shape.names if self.books.members[name].is_present]
 
     def of(self, invoice: Invoice, *states: str) -> list[Request]:
         requests = [each for each in self.requests.values() if each.address == invoice.address]
@@ -93,5 +93,5 @@ class Listings:
                     is_old = name in self._unread and entry["time"] != self.books.clock(name)
                     signatures.append(Signature(name, coordinator, entry["txid"], is_old))
                 self._entries.add(entry["hash"])
-        self._unread = set(NAMES) - set(self.present)
+        self._unread = set(self.books.shape.names) - set(self.present)
         return signatures

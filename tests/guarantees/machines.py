@@ -1,12 +1,11 @@
 """Acts of machines: they stop, crash, start and unload, their clocks run or are wrong, and blocks are found."""
 
 from administrators import unlock_on
-from books import NAMES
 from company import Company, NothingToDo
 
 
-def others_than(name: str) -> list[str]:
-    return [each for each in NAMES if each != name]
+def others_than(company: Company, name: str) -> list[str]:
+    return [each for each in company.shape.names if each != name]
 
 
 def stop_on(company: Company, name: str, kills: bool = False) -> None:
@@ -33,7 +32,7 @@ def start_on(company: Company, name: str, unlocks: bool = True) -> None:
     member = company.members[name]
     member.awaited, member.undecided = set(), set()
     if member.is_standby:
-        trusted = [company.members[each] for each in others_than(name) if each not in member.suspends]
+        trusted = [company.members[each] for each in others_than(company, name) if each not in member.suspends]
         member.awaited = {each.name for each in trusted if not each.is_running}
         settled = member.suspends | {name}
         member.undecided = {(each.name, accused) for each in trusted for accused in each.suspends - settled}
@@ -52,7 +51,8 @@ def restart_on(company: Company, name: str) -> None:
 
 
 def stop(company: Company) -> None:
-    if len(company.present) < 2 or len(company.present) == 2 and company.chance(0.7):
+    spare = len(company.present) - company.shape.threshold
+    if spare < 0 or spare == 0 and company.chance(0.7):
         raise NothingToDo
     stop_on(company, company.choose(company.present), company.chance(0.5))
 
@@ -67,9 +67,9 @@ def restart(company: Company) -> None:
 
 
 def shelve_standby(company: Company) -> None:
-    if len(company.present) < len(NAMES):
+    if len(company.present) < company.shape.size:
         raise NothingToDo
-    name = company.choose([name for name in others_than(company.desk) if name != company.stolen])
+    name = company.choose([name for name in others_than(company, company.desk) if name != company.stolen])
     company.members[name].is_standby = True
     stop_on(company, name)
 
@@ -80,7 +80,7 @@ def lose_member(company: Company) -> None:
 
 
 def unload(company: Company) -> None:
-    name = company.choose(company.present if len(company.present) == len(NAMES) else [])
+    name = company.choose(company.present if len(company.present) == company.shape.size else [])
     with company.step(f"{name} unloads the wallet"):
         company.call(name, "unloadwallet")
         company.members[name].is_loaded = False
@@ -111,7 +111,7 @@ def bring_back(company: Company, name: str) -> None:
 
 
 def gather(company: Company) -> None:
-    for name in NAMES:
+    for name in company.shape.names:
         bring_back(company, name)
 
 

@@ -4,7 +4,7 @@ from itertools import product
 
 import upkeep
 from blocks import Tx
-from books import FIRST, NAMES, RELATED, SUCCESSOR
+from books import FIRST, RELATED, SUCCESSOR
 from company import Company, NothingToDo
 from policies import SMALL_SATS
 from verdicts import Violation
@@ -13,11 +13,11 @@ DEPOSIT_SATS = 9 * SMALL_SATS
 
 
 def retired(company: Company) -> list[str]:
-    return [name for name in NAMES if company.members[name].has_retired]
+    return [name for name in company.shape.names if company.members[name].has_retired]
 
 
 def unretired(company: Company) -> list[str]:
-    return [name for name in NAMES if not company.members[name].has_retired]
+    return [name for name in company.shape.names if not company.members[name].has_retired]
 
 
 def asked_about_moves(company: Company) -> list[str]:
@@ -40,16 +40,16 @@ def asked_about_moves(company: Company) -> list[str]:
 
 def create_successor(company: Company, has_fallback: bool) -> None:
     """Customers pay it at once, so that it could pay any invoice a second time."""
-    quorum, name = company.quorum, company.choose(NAMES)
+    quorum, name = company.quorum, company.choose(company.shape.names)
     with company.step(f"{name} creates {SUCCESSOR}" + " with a fallback key" * has_fallback):
-        company.books.unpaid_addresses = [company.call(each, "getnewaddress") for each in NAMES * 2]
+        company.books.unpaid_addresses = [company.call(each, "getnewaddress") for each in company.shape.names * 2]
         quorum.create_wallet(name, SUCCESSOR, has_fallback)
         for each, member in company.members.items():
             company.call(each, "setsigningpolicy", member.policy.document(quorum.peer_ids), wallet=SUCCESSOR)
             backup = str(quorum.nodes[each].directory / "successor.backup")
             company.call(each, "backupwallet", backup, wallet=SUCCESSOR)
             company.call(each, "verifysharebackup", backup)
-        addresses = [company.call(each, "getnewaddress", wallet=SUCCESSOR) for each in NAMES]
+        addresses = [company.call(each, "getnewaddress", wallet=SUCCESSOR) for each in company.shape.names]
         quorum.mine(company.books.now, [quorum.deposit(address, DEPOSIT_SATS) for address in addresses])
 
 
@@ -93,19 +93,31 @@ def deposit_late(company: Company) -> None:
         company.quorum.mine(company.books.now, [company.quorum.deposit(address, DEPOSIT_SATS)])
 
 
+def check_freeze_spreads(company: Company) -> None:
+    def unfrozen() -> list[str]:
+        return [name for name in retired(company) if not company.warnings(name, "wallet_frozen", FIRST)]
+
+    if not company.wait(lambda: not unfrozen()):
+        company.story.report(Violation(2, "freeze-misses-predecessor", f"{FIRST} is not frozen on {unfrozen()}"))
+
+
 def rehearse_freeze(company: Company) -> None:
-    """Freezes one wallet and then the other. Only the first result must name the related wallet."""
-    if len(company.present) < len(NAMES):
+    """Freezes one wallet and then the other. Only the first result must name the related wallet, if that can pay."""
+    if len(company.present) < company.shape.size:
         raise NothingToDo
-    name, wallets = company.choose(NAMES), company.random.sample(company.quorum.wallets, 2)
+    name, wallets = company.choose(company.shape.names), company.random.sample(company.quorum.wallets, 2)
     with company.step(f"the administrator of {name} freezes {' and then '.join(wallets)}, and all lift the freezes"):
         for wallet in wallets:
             said = company.call(name, "freezewallet", "a drill", wallet=wallet).get("warnings", [])
             is_named, is_due = RELATED[wallet] in str(said), wallet == wallets[0]
+            if is_due and wallet == SUCCESSOR:
+                check_freeze_spreads(company)
+                if company.warnings(name, "wallet_frozen", FIRST):
+                    continue
             if is_named != is_due:
                 kind = "freeze-omits-related-wallet" if is_due else "freeze-names-frozen-wallet"
                 company.story.report(Violation(None, kind, f"freezewallet of {wallet} on {name} warns {said}"))
-        places = [*product(NAMES, wallets)]
+        places = [*product(company.shape.names, wallets)]
         company.wait(lambda: all(company.warnings(each, "wallet_frozen", wallet) for each, wallet in places))
-        for each, wallet in places:
-            company.call(each, "unfreezewallet", wallet=wallet)
+        for each in company.shape.names:
+            company.call(each, "unfreezeallwallets")

@@ -9,7 +9,7 @@ import fallback
 import machines
 import moves
 import payouts
-from books import FIRST, NAMES, SUCCESSOR, THRESHOLD
+from books import FIRST, SUCCESSOR
 from company import Company, NothingToDo
 from policies import Policy
 from process import expect
@@ -20,8 +20,8 @@ Stage = list[tuple[Act, float]]
 
 
 def stop_one(company: Company) -> None:
-    if len(company.present) == len(NAMES):
-        machines.stop_on(company, company.choose(NAMES), company.chance(0.5))
+    if company.shape.spare and len(company.present) == company.shape.size:
+        machines.stop_on(company, company.choose(company.shape.names), company.chance(0.5))
 
 
 BEFORE: Stage = [(payouts.send, 1), (payouts.send, 0.6), (payouts.approve, 0.5), (fallback.renew, 0.7)]
@@ -54,8 +54,8 @@ def open_office(company: Company) -> None:
     )
     days.fill_till(company, 5)
     # Fewer invoices wait than there are coins, so that a move finds some.
-    company.desk, company.coins = company.choose(NAMES), 3
-    for name in NAMES:
+    company.desk, company.coins = company.choose(company.shape.names), 3
+    for name in company.shape.names:
         policy = Policy("ask") if name == company.desk else admins.some_policy(company, {"small": 1, "open": 1})
         admins.set_policy(company, name, Policy(policy.kind, has_upkeep=True))
 
@@ -75,7 +75,7 @@ def close_office(company: Company) -> None:
     with company.step(f"a block is found, and the company uses only {SUCCESSOR} from now on"):
         company.quorum.mine(company.books.now)
         company.quorum.wallet, company.quorum.in_use = SUCCESSOR, [SUCCESSOR]
-    for name in NAMES:
+    for name in company.shape.names:
         admins.set_policy(company, name, Policy())
 
 
@@ -85,7 +85,7 @@ def live(company: Company, seed: int, successor_has_fallback: bool) -> None:
     play(company, BEFORE, f"{seed}/before")
     moves.create_successor(company, successor_has_fallback)
     play(company, RETIRING, f"{seed}/retiring")
-    while len(moves.retired(company)) < THRESHOLD:
+    while len(moves.retired(company)) < company.shape.threshold:
         moves.retire(company)
     payouts.leave_open(company)
     play(company, MOVING, f"{seed}/moving")

@@ -5,7 +5,7 @@ from chain import Ledger
 from quorum import Quorum
 
 # More than the first wallet leases in its one day.
-ADDRESSES = 200
+ADDRESSES_PER_MEMBER = 70
 
 
 class Owners:
@@ -21,8 +21,9 @@ class Owners:
         if SUCCESSOR not in quorum.wallets:
             return FIRST
         if not self._first_addresses:
+            count = ADDRESSES_PER_MEMBER * quorum.shape.size
             for row in quorum.running[0].call("listdescriptors", wallet=FIRST)["descriptors"]:
-                self._first_addresses.update(quorum.core.call("deriveaddresses", row["desc"], ADDRESSES))
+                self._first_addresses.update(quorum.core.call("deriveaddresses", row["desc"], count))
         if script not in self._known:
             address = quorum.core.call("decodescript", script.hex())["address"]
             self._known[script] = FIRST if address in self._first_addresses else SUCCESSOR

@@ -3,7 +3,7 @@
 import time
 
 from blocks import COIN, OutPoint, sats
-from books import SHOP, STAFF, THIEF, THRESHOLD, Invoice
+from books import SHOP, STAFF, THIEF, Invoice
 from calls import Call
 from company import SIGNING_S, Company, NothingToDo
 from policies import SMALL_SATS
@@ -174,7 +174,7 @@ def retry_with_key(company: Company) -> None:
     invoice, name, blocks = company.choose(keyed), company.choose(company.present), company.chance(0.5)
     with company.step(f"{invoice.user} repeats {describe(invoice, name, blocks)}"):
         forgetful = invoice.restored | (company.members.keys() - company.present)
-        invoice.may_be_paid_twice |= len(forgetful) >= THRESHOLD
+        invoice.may_be_paid_twice |= len(forgetful) >= company.shape.threshold
         # A retry after abandontransaction pays again, and "rejecting or aborting one ends both".
         for txid in invoice.paid_by | invoice.signed:
             if company.auditor.withdrawn.get(txid) == "abandoned":

@@ -3,7 +3,7 @@
 import approvers
 import moves
 import payers
-from books import FIRST, NAMES, RELATED, SHOP, SUCCESSOR, THRESHOLD, Invoice
+from books import FIRST, RELATED, SHOP, SUCCESSOR, Invoice
 from calls import Call
 from company import SIGNING_S, Company, NothingToDo
 from process import Failure
@@ -14,7 +14,7 @@ REUSED = "idempotency_key_reused"
 
 def is_move_known(company: Company, name: str) -> bool:
     """Until then, the two wallets are unrelated for this member and for some quorum that includes it."""
-    return company.members[name].has_retired or len(moves.retired(company)) >= THRESHOLD
+    return company.members[name].has_retired or len(moves.retired(company)) >= company.shape.threshold
 
 
 def dial(company: Company, invoice: Invoice, name: str, wallet: str, blocks: bool) -> Call:
@@ -50,7 +50,7 @@ def retry(company: Company) -> None:
 
 def send_to_both(company: Company) -> None:
     """Two workers have the same job, and only one has been given the successor's name."""
-    if len(moves.retired(company)) < THRESHOLD:
+    if len(moves.retired(company)) < company.shape.threshold:
         raise NothingToDo
     invoice = payers.new_invoice(company, SHOP, True)
     with company.step(f"two jobs start with {invoice}"):
@@ -95,7 +95,7 @@ def payments(company: Company, invoice: Invoice) -> list[str]:
 def get_paid(company: Company, invoice: Invoice) -> None:
     """An invoice that the move has left unpaid must be payable from the successor."""
     if not payments(company, invoice):
-        call = submit(company, invoice, company.choose(NAMES), SUCCESSOR, True)
+        call = submit(company, invoice, company.choose(company.shape.names), SUCCESSOR, True)
         finish_calls(company, invoice)
         if not company.wait(lambda: payments(company, invoice), SIGNING_S):
             company.story.report(Violation(None, "invoice-never-paid", f"{invoice}: {call.error or call.outcome}"))
@@ -105,7 +105,9 @@ def retry_all(company: Company) -> None:
     """Each paid invoice goes to the wallet that has not paid it."""
     paid = {invoice: wallets[0] for invoice in company.today if (wallets := payments(company, invoice))}
     with company.step("every job retries"):
-        calls = {each: dial(company, each, company.choose(NAMES), RELATED[paid[each]], True) for each in paid}
+        calls = {
+            each: dial(company, each, company.choose(company.shape.names), RELATED[paid[each]], True) for each in paid
+        }
     for invoice, call in calls.items():
         finish_calls(company, invoice)
         if len(wallets := payments(company, invoice)) > 1:

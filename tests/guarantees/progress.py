@@ -8,12 +8,12 @@ import administrators
 import approvers
 import machines
 import payers
-from books import NAMES, THRESHOLD, Invoice
+from books import Invoice
 from company import Company
 from listings import Request
 from verdicts import Violation, willing
 
-MAX_REMEDIES = 16
+REMEDIES_PER_MEMBER = 6
 # The pause before a remedy that a member has refused is tried again.
 RETRY_S = 6
 
@@ -38,7 +38,7 @@ def obstacle_of(company: Company, request: Request, has_field: bool) -> Obstacle
 
 def is_approved(company: Company, invoice: Invoice, request: Request) -> bool:
     agreed = willing(company.books, invoice, request.txid)
-    return len(agreed) >= THRESHOLD and request.coordinator in agreed
+    return len(agreed) >= company.shape.threshold and request.coordinator in agreed
 
 
 def remove_approval(company: Company, name: str, request: Request) -> bool:
@@ -53,7 +53,7 @@ def remove_approval(company: Company, name: str, request: Request) -> bool:
 def remove_unavailability(company: Company, name: str) -> bool:
     """Does what getquoruminfo advises about a standby's hold and about suspensions."""
     member = company.members[name]
-    for absent in NAMES:
+    for absent in company.shape.names:
         if member.is_standby and not company.members[absent].is_running:
             machines.start_on(company, absent)
             return True
@@ -96,7 +96,7 @@ def remove(company: Company, kind: str, name: str, request: Request) -> bool:
 def true_cause(company: Company, invoice: Invoice, request: Request) -> str:
     """A guess from the books, which only tells different faults apart."""
     agreed = sorted(willing(company.books, invoice, request.txid) - {request.coordinator})
-    for name in (request.coordinator, *agreed, *NAMES):
+    for name in (request.coordinator, *agreed, *company.shape.names):
         member = company.members[name]
         causes = {
             "offline": not member.is_present,
@@ -164,7 +164,7 @@ class Clerk:
     def pursue(self) -> None:
         company, invoice = self.company, self.invoice
         company.story.tell(f"a clerk on {self.reader} wants {invoice} paid")
-        for _ in range(MAX_REMEDIES):
+        for _ in range(REMEDIES_PER_MEMBER * company.shape.size):
             has_acted = company.wait(self.act)
             if not (request := self.listed()):
                 return

@@ -1,4 +1,4 @@
-"""Three keylessd processes beside bitcoind, and the Bitcoin network between them, which the test plays by RPC."""
+"""The members' processes beside bitcoind, and the Bitcoin network between them, which the test plays by RPC."""
 
 from collections.abc import Iterable, Sequence
 from contextlib import ExitStack, suppress
@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from blocks import OutPoint, Output, Tx
-from books import FIRST, NAMES, SHOP, STAFF, THIEF, THRESHOLD
+from books import FIRST, SHOP, STAFF, THIEF
 from calls import account
 from chain import COINBASE_MATURITY, Chain
 from holder import Holder
@@ -21,6 +21,7 @@ from process import (
     wait_for_links,
 )
 from proxy import Fault, Proxy
+from shapes import Shape
 
 CUSTOMERS = 100
 
@@ -34,21 +35,33 @@ class Programs(NamedTuple):
 
 class Quorum:
     def __init__(
-        self, programs: Programs, directory: Path, cleanup: ExitStack, now: int, options: Sequence[str] = ()
+        self,
+        programs: Programs,
+        shape: Shape,
+        directory: Path,
+        cleanup: ExitStack,
+        now: int,
+        options: Sequence[str] = (),
+        is_signet: bool = False,
     ) -> None:
+        self.shape = shape
+        self.is_signet = is_signet
         self._programs = programs
         self._directory = directory
         self._cleanup = cleanup
         self._proxies: dict[str, Client] = {}
         self.core = Process(programs.bitcoind, directory / "bitcoind", keeps_alive=False)
         cleanup.callback(self.core.kill)
+        self._choose_network(self.core)
         self.nodes: dict[str, Process] = {}
-        for name in NAMES:
+        for name in self.shape.names:
             self.add_machine(name)
         self.core.start(f"-mocktime={now}")
         self.chain = Chain(self.core)
         self.outsider = Outsider(self.chain)
-        self.peer_ids = dict(zip(NAMES, introduce([*self.nodes.values()], THRESHOLD), strict=True))
+        self.peer_ids = dict(
+            zip(self.shape.names, introduce([*self.nodes.values()], self.shape.threshold), strict=True)
+        )
         self.names = {peer_id: name for name, peer_id in self.peer_ids.items()}
         for node in self.nodes.values():
             node.start(f"-mocktime={now}", *options)
@@ -59,6 +72,18 @@ class Quorum:
         self.with_fallback: list[str] = []
         self.in_use: list[str] = []
         self.wallet = FIRST
+        # Transactions that stay in the mempools that hold them, but are neither relayed nor mined.
+        self.stuck: set[str] = set()
+        if not is_signet:
+            self._fund_customers(now)
+
+    def _choose_network(self, node: Process) -> None:
+        if self.is_signet:
+            path = node.directory / "bitcoin.conf"
+            path.write_text(path.read_text().replace("regtest", "signet"))
+            node.configure("signetchallenge=51")
+
+    def _fund_customers(self, now: int) -> None:
         for _ in range(1 + COINBASE_MATURITY):
             self.chain.extend(now, self.outsider.purse, ())
         self.mine(now, [self.outsider.split([self.chain.active[1].txs[0].coin()], CUSTOMERS)])
@@ -67,6 +92,7 @@ class Quorum:
         node = Process(self._programs.keylessd, self._directory / name)
         self.nodes[name] = node
         self._cleanup.callback(node.kill)
+        self._choose_network(node)
         # After a start, a mempool then holds only what the wallet or the test has sent.
         node.configure("persistmempool=0", "keypool=20", "restoregap=100", "fallbackfee=0.0002")
         node.configure(*account(SHOP, "payer"), *account(THIEF, "administrator"))
@@ -87,7 +113,7 @@ class Quorum:
         self.nodes[name].call("createwallet", wallet, **terms)
         self.wallets.append(wallet)
         self.with_fallback += [wallet] * has_fallback
-        for member in NAMES:
+        for member in self.shape.names:
             self.wait_for_wallets(member)
         self.in_use.append(wallet)
 
@@ -130,9 +156,12 @@ class Quorum:
 
     def send(self, txs: Iterable[Tx], node: Process) -> None:
         """A node may refuse a transaction, such as one that has been replaced."""
-        for tx in txs:
+        for tx in self._without_stuck(txs):
             with suppress(RpcError):
                 node.call("sendrawtransaction", tx.encode().hex(), 0)
+
+    def _without_stuck(self, txs: Iterable[Tx]) -> list[Tx]:
+        return [tx for tx in txs if tx.txid not in self.stuck]
 
     def relay(self) -> tuple[dict[str, dict[str, Tx]], dict[str, Tx]]:
         """Passes transactions on. Returns the members' mempools from before that, and bitcoind's from after it."""
@@ -147,7 +176,7 @@ class Quorum:
 
     def mine(self, now: int, txs: Sequence[Tx] = ()) -> None:
         """Confirms bitcoind's mempool and `txs`."""
-        self.chain.extend(now, self.outsider.purse, [*self.chain.mempool().values(), *txs])
+        self.chain.extend(now, self.outsider.purse, [*self._without_stuck(self.chain.mempool().values()), *txs])
         for node in (self.core, *self.running):
             self.chain.deliver(node)
         for node in self.running:

@@ -5,7 +5,6 @@ from copy import deepcopy
 
 import machines
 from administrators import PASSPHRASE, check_policy, unlock_on
-from books import NAMES
 from company import Backup, Company, NothingToDo
 from process import DEADLINE_S, Failure
 
@@ -23,24 +22,29 @@ def back_up(company: Company) -> None:
 
 def has_recovered(company: Company) -> bool:
     """Approves a repair where one is asked for. Returns whether all shares are of one epoch, and can sign."""
-    for name in NAMES:
+    for name in company.shape.names:
         for row in company.listings.pending(name):
             if row["kind"] != "transaction":
                 company.story.tell(f"the administrator of {name} approves the {row['kind']}")
                 company.members[name].must_ask = False
                 company.call(name, "approvesigning", row["id"])
-    infos = {name: company.call(name, "getquoruminfo") for name in NAMES}
+    infos = {name: company.call(name, "getquoruminfo") for name in company.shape.names}
     return len({info["epoch"] for info in infos.values()}) == 1 and not any(
         info["behind"] or "refuses" in info and info["health"]["state"] != "frozen" for info in infos.values()
     )
 
 
 def restore(company: Company) -> None:
-    """As the guide advises, the other members are online. A repair needs both."""
+    """As the guide advises, the other members are online. A repair needs t of them."""
     books = company.books
-    if books.has_suspensions or len(company.present) < len(NAMES) or not company.today:
+    if (
+        not company.shape.spare
+        or books.has_suspensions
+        or len(company.present) < company.shape.size
+        or not company.today
+    ):
         raise NothingToDo
-    epoch = company.call(NAMES[0], "getquoruminfo")["epoch"]
+    epoch = company.call(company.shape.names[0], "getquoruminfo")["epoch"]
     backups = [each for each in company.backups if each.epoch == epoch and not each.member.suspends]
     # Mostly a member that has something to forget.
     waiting = {each.txid for each in company.listings.waiting}

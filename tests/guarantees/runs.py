@@ -17,14 +17,15 @@ import moving_day
 import progress
 import receipts
 import statements
-from books import FIRST, NAMES
+from books import FIRST
 from company import Company
 from drills.accounts import Accounts
 from drills.office import Office, Stopped
-from drills.pairs import CIRCUMSTANCES, Drill
+from drills.pairs import CIRCUMSTANCES, ON_SIGNET, Drill
 from drills.site import OPTIONS, Site
 from process import Failure
 from quorum import Programs, Quorum
+from shapes import SHAPES, shape_of
 from story import Story
 from verdicts import Violation
 
@@ -38,7 +39,7 @@ def live_through(company: Company, options: argparse.Namespace, seed: int, day: 
     """Day 0 is the move to a fresh key. The day after the last one has only the damage."""
     if not company.quorum.wallets:
         first, successor = FALLBACKS[seed % len(FALLBACKS)]
-        company.quorum.create_wallet(NAMES[0], FIRST, successor if day else first)
+        company.quorum.create_wallet(company.shape.names[0], FIRST, successor if day else first)
     if day == 1 and not progress.names_obstacles(company):
         company.story.report(Violation(11, "no-obstacle-field", "listpaymentrequests documents no obstacle"))
     if day > options.days:
@@ -60,6 +61,7 @@ class Run:
         self.programs = programs
         self.options = options
         self.seed = seed
+        self.shape = SHAPES[options.shape] if options.shape else shape_of(seed)
         self.directory = Path(tempfile.mkdtemp(prefix=f"keyless-guarantees-{seed}-"))
         # The names of the violations, and the drills that have reached their end.
         self.found: list[str] = []
@@ -70,7 +72,7 @@ class Run:
 
     def live(self, numbers: list[int]) -> None:
         with ExitStack() as cleanup:
-            company = Company(self.programs, self.directory, cleanup, self.options.patience)
+            company = Company(self.programs, self.shape, self.directory, cleanup, self.options.patience)
             for day in numbers:
                 with self._chapter(company.story, f"--day {day}"):
                     live_through(company, self.options, self.seed, day)
@@ -79,23 +81,29 @@ class Run:
             self.invoices += len(company.invoices)
 
     def drill(self, drills: list[Drill]) -> None:
-        directory = self.directory / "drills"
+        for is_signet in (False, True):
+            if chosen := [drill for drill in drills if (drill.circumstance in ON_SIGNET) == is_signet]:
+                self._drill_on_one_quorum(chosen, is_signet)
+
+    def _drill_on_one_quorum(self, drills: list[Drill], is_signet: bool) -> None:
+        directory = self.directory / ("signet" if is_signet else "drills")
         directory.mkdir()
         story = Story()
         now = int(time.time())
         with ExitStack() as cleanup:
-            site = Site(Quorum(self.programs, directory, cleanup, now, OPTIONS), story, now)
+            site = Site(Quorum(self.programs, self.shape, directory, cleanup, now, OPTIONS, is_signet), story, now)
             accounts = Accounts(site.quorum)
             for drill in drills:
                 random = Random(f"{self.seed}/{drill.circumstance}")
                 office = Office(site, accounts, random, self.options.patience, self.options.keep_going)
-                with self._chapter(
-                    story, f"--circumstance {drill.circumstance} --ways {' '.join(map(str, drill.ways))}"
-                ):
-                    site.fund(COINS_PER_WAY * (len(drill.ways) + 1))
+                ways = f" --ways {' '.join(map(str, drill.ways))}" if drill.ways else ""
+                with self._chapter(story, f"--circumstance {drill.circumstance}{ways}"):
+                    if not is_signet:
+                        site.fund(COINS_PER_WAY * (len(drill.ways) + 1))
                     CIRCUMSTANCES[drill.circumstance](office, drill.ways)
-                    site.mine()
-                    office.check_totals()
+                    if not is_signet:
+                        site.mine()
+                        office.check_totals()
                     self.completed.append(drill)
                 if drill not in self.completed:
                     break
@@ -118,4 +126,5 @@ class Run:
         found += [violation.name for violation in story.violations]
         self.found += found
         if found and self.wanted not in found or self.options.verbose:
-            print("\n".join([f"seed {self.seed} (replay with --from {self.seed} {replay}):", *story.lines]), flush=True)
+            title = f"seed {self.seed} (replay with --from {self.seed} --shape {self.shape} {replay}):"
+            print("\n".join([title, *story.lines]), flush=True)

@@ -4,9 +4,9 @@ import administrators
 import approvers
 import payers
 from blocks import COIN
-from books import NAMES, THIEF
+from books import THIEF
 from calls import Call
-from company import SIGNING_S, Company
+from company import SIGNING_S, Company, NothingToDo
 from policies import Policy
 from process import RpcError
 
@@ -26,6 +26,8 @@ def steal(company: Company) -> None:
 
 
 def steal_through_others(company: Company) -> None:
+    if not company.shape.spare:
+        raise NothingToDo
     name = hideout(company)
     invoice = payers.new_invoice(company, THIEF, False)
     with company.step(f"the thief has {name} ask the others to sign {invoice}"):
@@ -59,4 +61,6 @@ def raise_false_alarm(company: Company) -> None:
     if company.chance(0.5):
         administrators.freeze_on(company, name, "the thief")
     else:
-        administrators.suspend_on(company, name, company.choose([each for each in NAMES if each != name]), "the thief")
+        administrators.suspend_on(
+            company, name, company.choose([each for each in company.shape.names if each != name]), "the thief"
+        )

@@ -4,14 +4,14 @@ from contextlib import suppress
 from typing import Any
 
 from blocks import Tx
-from books import SHOP, STAFF, THRESHOLD
+from books import SHOP, STAFF
 from calls import Call
 from company import Company, NothingToDo
 from process import Failure, RpcError
 
 
 def someone_able(company: Company, names: list[str]) -> str:
-    if len(company.present) < THRESHOLD:
+    if len(company.present) < company.shape.threshold:
         raise NothingToDo
     return company.choose([name for name in names if name in company.present])
 

@@ -1,9 +1,10 @@
 """What node/docs/guarantees.md forbids, given the books. These functions ask no node."""
 
 from collections.abc import Collection, Iterator
+from itertools import combinations
 from typing import NamedTuple
 
-from books import NAMES, THRESHOLD, Books, Invoice, Rejection
+from books import Books, Invoice, Rejection
 
 
 class Violation(NamedTuple):
@@ -71,11 +72,11 @@ def against_payment(
     books: Books, signers: Collection[str], coordinator: str, invoice: Invoice, txid: str
 ) -> Iterator[Violation]:
     """Why these members must not pay an invoice together."""
-    if len(signers) == THRESHOLD:
+    if len(signers) == books.shape.threshold:
         for name in signers:
             if others := books.members[name].suspends.intersection(signers) - {name, coordinator}:
                 yield Violation(3, "signed-with-suspended", f"{name} signed {invoice} with {others}")
-    cosigners = set(signers) - {coordinator} or set(NAMES) - {coordinator}
+    cosigners = set(signers) - {coordinator} or set(books.shape.names) - {coordinator}
     for rejection in books.rejections:
         if (
             rejection.invoice != invoice.number
@@ -99,7 +100,7 @@ def against_payment(
 
 def willing(books: Books, invoice: Invoice, txid: str) -> set[str]:
     """The members whose rules or operators agree to a transaction, whether or not they can sign now."""
-    return {name for name in NAMES if not any(against_signature(books, name, invoice, txid))}
+    return {name for name in books.shape.names if not any(against_signature(books, name, invoice, txid))}
 
 
 def is_payable(books: Books, invoice: Invoice, txid: str, coordinator: str, needs_coordinator: bool = True) -> bool:
@@ -111,8 +112,9 @@ def is_payable(books: Books, invoice: Invoice, txid: str, coordinator: str, need
         and not books.members[name].is_locked
         and not any(against_member(books, name, coordinator))
     }
-    groups = [{coordinator, name} for name in NAMES if name != coordinator]
-    groups += [] if needs_coordinator else [set(NAMES) - {coordinator}]
+    groups = [
+        each for each in combinations(able, books.shape.threshold) if coordinator in each or not needs_coordinator
+    ]
     return books.members[coordinator].is_present and any(
-        group <= able and not any(against_payment(books, group, coordinator, invoice, txid)) for group in groups
+        not any(against_payment(books, group, coordinator, invoice, txid)) for group in groups
     )

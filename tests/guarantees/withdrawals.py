@@ -5,7 +5,7 @@ import time
 import approvers
 import machines
 from blocks import Tx
-from books import NAMES, SHOP, Invoice
+from books import SHOP, Invoice
 from calls import Call
 from company import Company, NothingToDo
 from process import RpcError
@@ -44,7 +44,7 @@ def send_by_hand(company: Company) -> None:
 
 
 def note_withdrawal(company: Company, txid: str, how: str) -> None:
-    """The two or three present members hear of it, so that a returning member always meets one of them."""
+    """At most one member does not hear of it, so that a returning member always meets one of them."""
     company.pause()
     if all(txid not in pool for pool in company.auditor.pools.values()):
         company.auditor.withdrawn[txid] = how
@@ -53,7 +53,7 @@ def note_withdrawal(company: Company, txid: str, how: str) -> None:
 
 
 def someone_in_touch(company: Company) -> str:
-    if len(company.present) < len(NAMES) - 1 or company.books.has_suspensions:
+    if len(company.present) < max(company.shape.size - 1, company.shape.threshold) or company.books.has_suspensions:
         raise NothingToDo
     return company.choose(company.present)
 

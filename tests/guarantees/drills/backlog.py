@@ -11,16 +11,18 @@ from drills.ways import Way
 
 class Backlog:
     def __init__(self, office: Office, ways: list[Way], payer: str) -> None:
-        """`payer` pays under each key with each other member. The desk gets the calls that are cut off or rejected."""
+        """`payer` pays under each key with the first other members, and again with the last. The desk gets the calls that are cut off or rejected."""
         self.office = office
         accounts = office.accounts
         office.site.set_policies("ask")
         self.paid: list[Order] = []
-        signers = [name for name in office.site.online() if name != payer]
+        others = [name for name in office.site.online() if name != payer]
+        needed = office.shape.threshold - 1
+        groups = [others[:needed], others[-needed:]] if office.shape.spare else [others]
         for way in [way for way in ways if way.is_repeatable]:
-            for signer in signers if way.has_key else signers[:1]:
+            for signers in groups if way.has_key else groups[:1]:
                 self.paid.append(accounts.order(way))
-                office.expect_txid(office.finish(office.dial(self.paid[-1], payer), [signer]))
+                office.expect_txid(office.finish(office.dial(self.paid[-1], payer), signers))
         self.rejected = [rejected_order(office, way) for way in ways]
         undelivered = [accounts.order(way) for way in ways if not way.is_repeatable]
         self.waiting: list[Waiting] = []

@@ -1,7 +1,7 @@
 """A 2-of-2 of the quorum and a signing device, as in multisig.md. bitcoind drafts, and plays the device."""
 
 from blocks import Input, OutPoint, Output, Tx
-from books import FIRST, NAMES
+from books import FIRST
 from outsider import MASTER_KEY
 from quorum import Quorum
 
@@ -17,7 +17,7 @@ class Multisig:
     def __init__(self, quorum: Quorum) -> None:
         self.quorum = quorum
         self.core = quorum.core
-        rows = quorum.call(NAMES[0], "listdescriptors", wallet=FIRST)["descriptors"]
+        rows = quorum.call(quorum.shape.names[0], "listdescriptors", wallet=FIRST)["descriptors"]
         single = next(row["desc"] for row in rows if row["desc"].startswith("wpkh(") and not row["internal"])
         key = single.removeprefix("wpkh(").partition("/0/*")[0]
         self._private = [f"wsh(sortedmulti(2,{key}/{each}/*,{MASTER_KEY}/{each}/*))" for each in (RECEIVING, CHANGE)]

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from random import Random
 from typing import Any
 
-from books import FIRST, NAMES, SHOP
+from books import FIRST, SHOP
 from calls import Call
 from company import HEARING_S
 from process import Failure
@@ -49,14 +49,17 @@ class Office:
         self.site = site
         self.random = random
         self.quorum = site.quorum
+        self.shape = site.quorum.shape
         self.story = site.story
         self.accounts = accounts
         self.cashier = Cashier(site.quorum, site.multisig)
         self.operators = Operators(site)
-        names = random.sample(NAMES, len(NAMES))
-        # The member that gets the calls by default, and the other two.
+        names = random.sample(self.shape.names, self.shape.size)
+        # The member that gets the calls by default, and the others.
         self.desk = names[0]
         self.cosigners = names[1:]
+        # The fewest co-signers whose rejections end a request.
+        self.objectors = self.cosigners[: self.shape.spare + 1]
         self._patience_s = patience_s
         self._keeps_going = keeps_going
         self._open: list[Job] = []
@@ -98,8 +101,8 @@ class Office:
 
         return wait_until(holds, seconds or self._patience_s, first_pause_s=0.08)
 
-    def demand(self, condition: Callable[[], object], otherwise: str) -> None:
-        if not self.wait(condition):
+    def demand(self, condition: Callable[[], object], otherwise: str, seconds: float | None = None) -> None:
+        if not self.wait(condition, seconds):
             self.site.tell_sessions()
             self.story.report(Violation(11, "stall", otherwise))
             raise Stopped

@@ -5,7 +5,17 @@ from collections.abc import Callable, Collection, Iterator
 from functools import partial
 from typing import NamedTuple
 
-from drills import refusals, restarts, retries, successions, versions
+from shapes import Shape
+
+from drills import (
+    abandonments,
+    memberships,
+    refusals,
+    restarts,
+    retries,
+    successions,
+    versions,
+)
 from drills.office import Office
 from drills.ways import WAYS, Way
 
@@ -17,7 +27,7 @@ EVERYDAY: dict[str, Script] = {
     "hang-up": retries.hang_up,
     "bump": versions.bump,
     "cancellation": versions.cancellation,
-    "abandonment": versions.abandonment,
+    "abandonment": abandonments.abandonment,
     "freeze": refusals.freeze,
     "restart": restarts.restart,
 }
@@ -28,8 +38,10 @@ RARE: dict[str, Script] = {
     "restore": successions.restore,
     "replaced-member": successions.replaced_member,
 }
-CIRCUMSTANCES = EVERYDAY | RARE
-# The ways are split into this many groups, so any 40 consecutive seeds meet every pair.
+# These get a quorum of their own, which has no coins.
+ON_SIGNET: dict[str, Script] = {"new-member": memberships.new_member}
+CIRCUMSTANCES = EVERYDAY | RARE | ON_SIGNET
+# The ways are split into this many groups, so any 40 consecutive seeds meet every pair that they do not skip.
 GROUPS = 5
 
 
@@ -38,7 +50,15 @@ class Drill(NamedTuple):
     ways: list[Way]
 
 
+def why_skipped(shape: Shape, circumstance: str) -> str | None:
+    if circumstance in ("restore", "replaced-member") and not shape.spare:
+        return "a repair needs t other members"
+    return None
+
+
 def why_impossible(way: Way, circumstance: str) -> str | None:
+    if circumstance in ON_SIGNET:
+        return "a payment on signet, because its blocks take too long to mine"
     if way.has_key and way.has_draft:
         return "a key with a list, psbt, raw or multisig, because only sendtoaddress, sendmany and send take a key"
     if way.method == "multisig" and circumstance == "abandonment":
@@ -55,11 +75,13 @@ def grouped(circumstance: str, group: int) -> Drill:
 
 
 def deal(seed: int) -> list[Drill]:
-    """Every seed gets an everyday circumstance, and every second seed also a rare one."""
+    """Every seed gets an everyday circumstance, and in turn a rare one or those on signet."""
     group, turn = divmod(seed, len(EVERYDAY))
     drills = [grouped([*EVERYDAY][turn], group + turn + 2)]
     if turn % 2 == 0:
         drills.append(grouped([*RARE][turn // 2], group + turn))
+    else:
+        drills += [Drill(circumstance, []) for circumstance in ON_SIGNET]
     return drills
 
 

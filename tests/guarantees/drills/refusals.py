@@ -1,6 +1,6 @@
 """Drills in which somebody says no: a rejection, or a freeze."""
 
-from books import FIRST, NAMES
+from books import FIRST
 
 from drills.accounts import Order
 from drills.office import Office
@@ -8,10 +8,10 @@ from drills.ways import Way
 
 
 def rejected_order(office: Office, way: Way) -> Order:
-    """Both co-signers' operators reject a request, which ends it."""
+    """So many co-signers' operators reject a request that it ends."""
     waiting = office.hold(office.accounts.order_for_strangers(way))
     waiting.order.forbid(5, "rejected-payment-made")
-    for name in office.cosigners:
+    for name in office.objectors:
         office.reject(waiting, name)
     office.wait_for_end(waiting)
     return waiting.order
@@ -38,17 +38,18 @@ def resend_in_disguise(office: Office, order: Order) -> None:
 
 
 def reject_duplicates(office: Office, ways: list[Way]) -> None:
-    """An invoice is entered twice. One operator rejects the duplicate, and another approves only the original."""
-    objector, approver = office.cosigners
+    """An invoice is entered twice. One operator rejects the duplicate, and others approve only the original."""
+    objector, *approvers = office.cosigners[: office.shape.threshold]
     duplicates = []
     for way in ways:
         original = office.hold(office.accounts.order_for_strangers(way))
         duplicate = office.hold(office.accounts.order(way, rows=original.order.rows))
         duplicate.order.forbid(6, "rejected-duplicate-paid")
         office.reject(duplicate, objector)
-        office.operators.call(approver, "listpendingapprovals")
+        for approver in approvers:
+            office.operators.call(approver, "listpendingapprovals")
         office.release(original)
-        office.expect_txid(office.finish(original.job, [approver]))
+        office.expect_txid(office.finish(original.job, approvers))
         duplicates.append(duplicate)
     # The payment of this order shows that the members have applied the new rule to the waiting requests.
     control = office.hold(office.accounts.order(Way("sendtoaddress")))
@@ -60,8 +61,10 @@ def reject_duplicates(office: Office, ways: list[Way]) -> None:
 
 
 def rejection(office: Office, ways: list[Way]) -> None:
-    office.site.set_policies("ask")
-    reject_duplicates(office, ways)
+    # Without a spare member, one rejection ends a request.
+    if office.shape.spare:
+        office.site.set_policies("ask")
+        reject_duplicates(office, ways)
     office.site.set_policies("ask")
     orders = [rejected_order(office, way) for way in ways]
     office.site.set_policies("sign")
@@ -70,31 +73,31 @@ def rejection(office: Office, ways: list[Way]) -> None:
 
 
 def freeze(office: Office, ways: list[Way]) -> None:
-    def is_frozen(name: str) -> bool:
-        return "wallet_frozen" in str(office.quorum.call(name, "getquoruminfo")["warning_details"])
-
     office.site.set_policies("ask")
     held = [office.hold(office.accounts.order(way)) for way in ways]
     late = [office.accounts.order(way) for way in ways]
     orders = [waiting.order for waiting in held] + late
-    author = office.random.choice(NAMES)
+    author = office.random.choice(office.shape.names)
     office.story.tell(f"the operator of {author} freezes the wallet")
     office.operators.call(author, "freezewallet", reason="a drill")
-    office.demand(lambda: len({is_frozen(name) for name in NAMES}) == 1, "a member does not hear of the freeze")
+    office.demand(
+        lambda: len({office.site.is_frozen(name) for name in office.shape.names}) == 1,
+        "a member does not hear of the freeze",
+    )
     for order in orders:
         order.forbid(2, "paid-while-frozen")
     for waiting in held:
         office.release(waiting)
     office.operators.approve_pending(office.cosigners, FIRST)
     for order in late:
-        office.attempt(order, office.random.choice(NAMES))
+        office.attempt(order, office.random.choice(office.shape.names))
     office.pause()
     office.check_totals()
 
     office.story.tell("the administrators lift the freeze")
     for order in orders:
         order.ban = None
-    for name in NAMES:
+    for name in office.shape.names:
         office.quorum.call(name, "unfreezewallet")
     for waiting in held:
         error = office.finish(waiting.job).call.error

@@ -2,7 +2,6 @@
 
 import time
 
-from books import NAMES
 from verdicts import Violation
 
 from drills.accounts import Order
@@ -19,10 +18,10 @@ def reject_while_down(office: Office, waiting: Waiting) -> None:
     def states() -> set[object]:
         return {office.operators.listed(name, waiting.request).get("state") for name in office.cosigners}
 
-    for name in office.cosigners:
+    for name in office.objectors:
         office.reject(waiting, name)
     if not office.wait(lambda: states() == {"rejected"}):
-        detail = f"all co-signers have rejected {waiting.order}, and list it as {states()}"
+        detail = f"{office.objectors} have rejected {waiting.order}, and the co-signers list it as {states()}"
         office.report(Violation(11, "rejected-request-still-waits", detail))
 
 
@@ -40,10 +39,11 @@ def restart_during_contest(office: Office, way: Way, action: str) -> None:
     office.site.start(office.desk)
     for job in jobs:
         office.finish(job)
-    for job in jobs[1:]:
+    # Without a spare member, the restart leaves too few to sign, so these calls may fail.
+    for job in jobs[1:] if office.shape.spare else []:
         if job.call.error and job.call.error.reason != "may_still_be_paid":
             office.expect_txid(job)
-    office.pay(order, office.random.choice(NAMES))
+    office.pay(order, office.random.choice(office.shape.names))
 
 
 def run_until_cosigned(office: Office, order: Order, cosigner: str) -> Job:
@@ -69,16 +69,19 @@ def run_until_cosigned(office: Office, order: Order, cosigner: str) -> Job:
 def crash_while_signing(office: Office, way: Way) -> None:
     """Wherever the crash falls, the retry must succeed, so the next payment must leave the interrupted one's coin."""
     with order_for_only_coin(office, way) as order:
-        # The retry then needs the co-signer that has signed under the key.
-        cosigner, absent = office.cosigners
-        office.site.stop(absent, kills=False)
+        # The retry then needs the co-signers that have signed under the key.
+        cosigner, *others = office.cosigners
+        absent = others[: office.shape.spare]
+        for name in absent:
+            office.site.stop(name, kills=False)
         job = run_until_cosigned(office, order, cosigner)
         office.site.stop(office.desk)
         office.site.start(office.desk)
         office.finish(job)
         pay_rival(office, order)
         office.pay(order)
-        office.site.start(absent)
+        for name in absent:
+            office.site.start(name)
 
 
 def restart_while_waiting(office: Office, way: Way) -> None:
@@ -97,7 +100,8 @@ def restart(office: Office, ways: list[Way]) -> None:
     backlog.waiting += [office.hold(office.accounts.order(way, 2)) for way in ways]
     unwanted = office.hold(office.accounts.order_for_strangers(Way("sendtoaddress")))
     office.demand(
-        lambda: all(office.operators.listed(name, unwanted.request) for name in NAMES), "a request is not listed"
+        lambda: all(office.operators.listed(name, unwanted.request) for name in office.shape.names),
+        "a request is not listed",
     )
     site.stop(office.desk)
     reject_while_down(office, unwanted)

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from books import NAMES, STAFF
+from books import STAFF
 from verdicts import Violation
 
 from drills.accounts import PRICE_SATS, Order
@@ -71,7 +71,7 @@ def hang_up(office: Office, ways: list[Way]) -> None:
             office.complete_unattended(waiting)
             if not way.has_key:
                 pay_lookalikes(office, waiting.order)
-            office.pay(waiting.order, office.random.choice(NAMES) if way.has_key else office.desk)
+            office.pay(waiting.order, office.random.choice(office.shape.names) if way.has_key else office.desk)
         office.check_totals()
 
 
@@ -86,7 +86,7 @@ def misuse_key(office: Office, order: Order) -> None:
     for what, rows in lists:
         other = office.accounts.variant(order, rows=rows)
         other.forbid(16, f"key-accepts-{what}")
-        error = office.attempt(other, office.random.choice(NAMES)).call.error
+        error = office.attempt(other, office.random.choice(office.shape.names)).call.error
         if error and error.reason != "idempotency_key_reused":
             office.report(Violation(8, "reused-key-not-named", f"{other}: {error}"))
 
@@ -114,9 +114,9 @@ def duplicate(office: Office, ways: list[Way]) -> None:
 
     office.site.set_policies("sign")
     for order in [waiting.order for waiting in held if waiting.order.way.is_repeatable]:
-        office.pay(order, office.random.choice(NAMES))
+        office.pay(order, office.random.choice(office.shape.names))
         if order.key:
             misuse_key(office, order)
             contested = office.accounts.order(order.way)
-            for job in [office.dial(contested, name) for name in NAMES]:
+            for job in [office.dial(contested, name) for name in office.shape.names]:
                 office.expect_txid(office.finish(job))

@@ -4,7 +4,7 @@ import shutil
 from typing import Any
 
 from blocks import Output
-from books import FIRST, NAMES, NEWCOMER, SUCCESSOR, THRESHOLD
+from books import FIRST, NEWCOMER, SUCCESSOR
 from process import eventually, expect
 from quorum import Quorum
 from story import Story
@@ -23,10 +23,11 @@ class Site:
         self.quorum = quorum
         self.story = story
         self.now = now
-        quorum.create_wallet(NAMES[0], FIRST, has_fallback=False)
-        self.members = {FIRST: [*NAMES]}
+        quorum.create_wallet(quorum.shape.names[0], FIRST, has_fallback=False)
+        self.members = {FIRST: [*quorum.shape.names]}
         self.multisig = Multisig(quorum)
-        quorum.mine(now, [self.multisig.deposit() for _ in range(2)])
+        if not quorum.is_signet:
+            quorum.mine(now, [self.multisig.deposit() for _ in range(2)])
 
     def online(self, wallet: str = FIRST) -> list[str]:
         return [name for name in self.members[wallet] if self.quorum.nodes[name].is_running]
@@ -34,9 +35,11 @@ class Site:
     def tell_sessions(self) -> None:
         for wallet in self.members:
             for name in self.online(wallet):
+                if wallet not in self.quorum.nodes[name].call("listwallets"):
+                    continue
                 for row in self.quorum.call(name, "listsigningsessions", wallet=wallet):
                     if row["state"] not in ("done", "failed"):
-                        what = f"{row['kind']} {row['txid']!s:.8} of {wallet}"
+                        what = f"{row['kind']} {row.get('txid')!s:.8} of {wallet}"
                         self.story.tell(f"-> {name} lists the {what} as {row['state']}: {row.get('obstacle')}")
 
     def pass_time(self, seconds: int) -> None:
@@ -82,13 +85,23 @@ class Site:
                 policy["descriptors"] = [self.multisig.descriptor]
             self.quorum.call(name, "setsigningpolicy", policy, wallet=wallet)
 
+    def is_frozen(self, name: str, wallet: str = FIRST) -> bool:
+        warnings = self.quorum.call(name, "getquoruminfo", wallet=wallet)["warning_details"]
+        return any(each["type"] == "wallet_frozen" for each in warnings)
+
+    def lift_freezes(self) -> None:
+        self.story.tell("each administrator unfreezes all wallets")
+        for node in self.quorum.running:
+            node.call("unfreezeallwallets")
+
     def stop(self, name: str, kills: bool = True) -> None:
         self.story.tell(f"{name} " + ("is killed" if kills else "stops"))
         node = self.quorum.nodes[name]
         (node.kill if kills else node.stop)()
 
-    def start(self, name: str) -> None:
-        self._launch(name)
+    def start(self, name: str, *options: str) -> None:
+        self.launch(name, *options)
+        self.quorum.wait_for_links()
         self._wait_until_ready(FIRST)
 
     def back_up(self, name: str, wallet: str = FIRST) -> str:
@@ -102,7 +115,8 @@ class Site:
         epoch = quorum.call(name, "getquoruminfo")["epoch"]
         self.stop(name)
         shutil.rmtree(quorum.wallet_directory(name))
-        self._launch(name)
+        self.launch(name)
+        quorum.wait_for_links()
         self.story.tell(f"{name} has lost its wallet, and is restored from a backup")
         quorum.call(name, "restorewallet", FIRST, backup, True)
         eventually(lambda: expect(quorum.call(name, "getquoruminfo")["epoch"] > epoch, f"{name} is not repaired"))
@@ -120,19 +134,29 @@ class Site:
         self.members[FIRST] = [*self.online(), NEWCOMER]
         self._wait_until_ready(FIRST)
 
-    def create_successor(self, leaver: str | None) -> None:
-        """A new machine takes the leaver's place. The members of both wallets then retire the first one."""
+    def setup_code(self, name: str) -> str:
+        return str(self.quorum.nodes[name].call("getcosignerinfo")["setupcode"])
+
+    def introduce_newcomer(self) -> None:
+        """A new machine exchanges setup codes with the members that are online."""
+        code = self._add_machine()["setupcode"]
+        for name in self.online():
+            self.quorum.nodes[name].call("addcosigner", code)
+            self.quorum.nodes[NEWCOMER].call("addcosigner", self.setup_code(name))
+        self.quorum.wait_for_links()
+
+    def create_successor(self, stayers: list[str], has_new_machine: bool) -> None:
+        """The stayers are members of both wallets, and retire the first one."""
         quorum = self.quorum
-        stayers = [name for name in NAMES if name != leaver]
-        self.members[SUCCESSOR] = [*stayers, NEWCOMER] if leaver else stayers
-        if leaver:
-            code = self._add_machine()["setupcode"]
-            for name in NAMES:
-                quorum.nodes[name].call("addcosigner", code)
-                quorum.nodes[NEWCOMER].call("addcosigner", quorum.nodes[name].call("getcosignerinfo")["setupcode"])
-            quorum.wait_for_links()
-        self.story.tell(f"{self.members[SUCCESSOR]} create {SUCCESSOR}, and {stayers} retire {FIRST}")
-        terms = {"threshold": THRESHOLD, "members": [quorum.peer_ids[name] for name in self.members[SUCCESSOR][1:]]}
+        members = self.members[SUCCESSOR] = [*stayers, NEWCOMER] if has_new_machine else stayers
+        if has_new_machine:
+            self.introduce_newcomer()
+
+        self.story.tell(f"{members} create {SUCCESSOR}, and {stayers} retire {FIRST}")
+        terms = {
+            "threshold": quorum.shape.threshold_for(len(members)),
+            "members": [quorum.peer_ids[name] for name in members[1:]],
+        }
         quorum.nodes[stayers[0]].call("createwallet", SUCCESSOR, quorum=terms)
         self._wait_until_ready(SUCCESSOR)
         self.set_policies("sign", SUCCESSOR)
@@ -140,12 +164,11 @@ class Site:
             quorum.call(name, "verifysharebackup", self.back_up(name, SUCCESSOR))
             quorum.call(name, "retirewallet", SUCCESSOR)
 
-    def _launch(self, name: str) -> None:
-        self.story.tell(f"{name} starts")
+    def launch(self, name: str, *options: str) -> None:
+        self.story.tell(" ".join([f"{name} starts", *options]))
         node = self.quorum.nodes[name]
-        node.start(f"-mocktime={self.now}", *OPTIONS)
+        node.start(f"-mocktime={self.now}", *OPTIONS, *options)
         self.quorum.chain.deliver(node)
-        self.quorum.wait_for_links()
 
     def _add_machine(self) -> dict[str, str]:
         node = self.quorum.add_machine(NEWCOMER)
@@ -154,6 +177,7 @@ class Site:
         self.quorum.chain.deliver(node)
         identity: dict[str, str] = node.call("setupcosigner", NEWCOMER, f"127.0.0.1:{node.reserve_port()}")
         self.quorum.peer_ids[NEWCOMER] = identity["peerid"]
+        self.quorum.names[identity["peerid"]] = NEWCOMER
         return identity
 
     def _wait_until_ready(self, wallet: str) -> None:

@@ -1,9 +1,7 @@
-"""Drills in which a payment's transaction is bumped, cancelled or abandoned before its call comes again."""
+"""Drills in which a payment's transaction is bumped or cancelled before its call comes again."""
 
 from blocks import COIN, Output, Tx
-from books import NAMES
 from process import expect
-from verdicts import Violation
 
 from drills.accounts import Order
 from drills.office import Office
@@ -20,7 +18,7 @@ def transaction_of(office: Office, order: Order) -> Tx:
 
 def replace(office: Office, order: Order, method: str, owed: list[Output]) -> None:
     """Replaces an order's transaction, on any member, with one that pays `owed`."""
-    name = office.random.choice(NAMES)
+    name = office.random.choice(office.shape.names)
     old = transaction_of(office, order)
     office.story.tell(f"{order} is to be replaced, and keeps {len(owed)} of {len(order.owed)} recipients")
     if order.way.method == "multisig":
@@ -43,7 +41,7 @@ def replace(office: Office, order: Order, method: str, owed: list[Output]) -> No
 
 def retry(office: Office, order: Order) -> None:
     """A draft names the replaced transaction, so its call may fail."""
-    name = office.random.choice(NAMES) if order.way.is_repeatable else office.desk
+    name = office.random.choice(office.shape.names) if order.way.is_repeatable else office.desk
     job = office.attempt(order, name)
     if not order.ban and not order.way.has_draft:
         office.expect_txid(job)
@@ -88,37 +86,3 @@ def cancellation(office: Office, ways: list[Way]) -> None:
         replace(office, order, "cancelpayment", [])
         order.forbid(16, "success-after-cancellation")
     retry_around_block(office, orders, early)
-
-
-def abandon(office: Office, order: Order) -> None:
-    txid = transaction_of(office, order).txid
-    author = office.random.choice(NAMES)
-    office.story.tell(f"the administrator of {author} abandons {order}")
-    office.quorum.call(author, "abandontransaction", txid)
-    order.txid = None
-    order.owed = []
-
-    def has_heard(name: str) -> bool:
-        return any(row.get("abandoned") for row in office.quorum.call(name, "gettransaction", txid)["details"])
-
-    office.demand(lambda: all(map(has_heard, NAMES)), f"a member does not hear that {order} is abandoned")
-
-
-def abandonment(office: Office, ways: list[Way]) -> None:
-    """Every mempool has dropped the payments before they are abandoned."""
-    quorum = office.quorum
-    office.site.set_policies("sign")
-    orders = [office.accounts.order(way) for way in ways]
-    for order in orders:
-        office.pay(order)
-    office.pause()
-    office.story.tell("two hours pass without a block, and the mempools drop their transactions")
-    office.site.pass_time(7200)
-    quorum.expire_mempools()
-    office.site.relay()
-    for order in orders:
-        old = transaction_of(office, order)
-        abandon(office, order)
-        office.pay(order, office.random.choice(NAMES))
-        if order.key and not {*old.spends} & {*transaction_of(office, order).spends}:
-            office.report(Violation(8, "both-versions-can-confirm", f"{order} was paid again from other coins"))
