@@ -18,7 +18,7 @@ mod recovery_key;
 mod rejoin;
 
 use self::from_folder::Confirmation;
-use super::checklist::Checklist;
+use super::checklist::{self, Checklist};
 use super::members::Members;
 use super::node::Node;
 use super::terminal::{choose, confirm, heading, say};
@@ -81,8 +81,11 @@ pub fn run(node: &Node<'_>, words: &[String]) -> Result<Outcome, CliError> {
         }
         say(&format!("Wallet \"{name}\": {removed}"));
     }
-    protect::all(&wallets)?;
-    after_loss::review(node, &wallets)?;
+    let is_forced = restore == Some(Confirmation::ByForce);
+    protect::all(&wallets, is_forced)?;
+    // Meanwhile, another restored member may have turned out to need a repair.
+    rejoin::all(&wallets)?;
+    after_loss::review(node, &wallets, is_forced)?;
     finish(node, &wallets)?;
     Ok(Outcome::default())
 }
@@ -138,6 +141,11 @@ fn obtain_share(node: &Node<'_>) -> Result<bool, CliError> {
 /// Returns whether this member's share signs. A forced one counts only once enough others do.
 fn say_unless_signing(wallet: &Node<'_>) -> Result<bool, CliError> {
     let quorum = wallet.quorum()?;
+    if checklist::is_policy_unconfirmed(&quorum) {
+        say(
+            "This member asks about every request until its policy is set again: run -setup in a terminal, or setsigningpolicy.",
+        );
+    }
     let lacking_partners = quorum.health.filter(|health| quorum.restored.is_some() && !health.can_sign);
     let Some(cause) = quorum.refuses.or(lacking_partners.map(|health| health.summary)) else { return Ok(true) };
 
@@ -167,6 +175,7 @@ fn finish(node: &Node<'_>, wallets: &[Node<'_>]) -> Result<(), CliError> {
         say("Set-up is complete.");
         say(&format!("  See the quorum:   {}", node.command("-quorum")));
         say(&format!("  Answer requests:  {}", node.command("-approve")));
+        say(&format!("  Add a wallet:     {}", node.for_wallet(None).command("-rpcwallet=<name> -setup")));
         let opens_console = if console::is_on(node)? { "-ui" } else { "-setup console" };
         say(&format!("  Use a browser:    {}", node.command(opens_console)));
     } else {

@@ -114,7 +114,8 @@ impl Allowlist<'_> {
         let (cosigner, name) = (entry.member().to_string(), entry.name().map(Name::as_str));
         tracing::warn!(cosigner, name, "put on the list of co-signers by the operator");
         let persisted = self.chain.set_cosigner(&peer.to_string(), Some(&entry.to_entry()));
-        Ok((peer.to_string(), persisted.err().map(str::to_owned).into_iter().collect()))
+        let warning = persisted.err().map(|cause| format!("{}: {cause}", names.describe(&peer.to_string())));
+        Ok((peer.to_string(), Vec::from_iter(warning)))
     }
 
     /// `removecosigner`.

@@ -10,10 +10,11 @@ use crate::cli::terminal::{confirm_or_skip, heading, say};
 use crate::cli::{CliError, all_wallets, progress};
 use crate::json::Value;
 
-pub fn review(node: &Node<'_>, wallets: &[Node<'_>]) -> Result<(), CliError> {
+/// `is_forced` covers the shares of this run that were repaired since.
+pub fn review(node: &Node<'_>, wallets: &[Node<'_>], is_forced: bool) -> Result<(), CliError> {
     let mut forced = Vec::new();
     for wallet in wallets {
-        if wallet.quorum()?.restored == Some(Restored::Forced) {
+        if is_forced || wallet.quorum()?.restored == Some(Restored::Forced) {
             forced.push(wallet);
         }
     }

@@ -19,7 +19,7 @@ struct Entered {
     passphrase: Option<Passphrase>,
 }
 
-pub fn all(wallets: &[Node<'_>]) -> Result<(), CliError> {
+pub fn all(wallets: &[Node<'_>], is_forced: bool) -> Result<(), CliError> {
     let unlocked_with = rejoin::all(wallets)?;
     compare_fingerprints(wallets)?;
     // A script's answers do not expect the optional questions.
@@ -33,7 +33,7 @@ pub fn all(wallets: &[Node<'_>]) -> Result<(), CliError> {
             Some(passphrase) => Some(passphrase),
             None => ask_policy_and_passphrase(wallet, &mut entered)?,
         };
-        if is_interactive && checklist::is_policy_unconfirmed(&wallet.quorum()?) {
+        if (is_interactive || is_forced) && checklist::is_policy_unconfirmed(&wallet.quorum()?) {
             policy::confirm_restored(wallet)?;
         }
         back_up(wallet, passphrase.as_ref().or(unlocked_with.get(&wallet.wallet)), is_interactive && position == 0)?;

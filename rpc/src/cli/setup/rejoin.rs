@@ -29,7 +29,11 @@ enum Need {
 }
 
 fn need_of(quorum: &QuorumInfo) -> Option<Need> {
-    let is_partner = |member: &&Member| member.is_self || (member.online && member.epoch == Some(quorum.epoch));
+    let is_partner = |member: &&Member| {
+        // A member that is behind gets on to its repair, whose failure names what is missing.
+        let has_share = quorum.behind || member.state != Some(MemberState::NoShare);
+        member.is_self || (member.online && member.epoch == Some(quorum.epoch) && has_share)
+    };
     let has_partners = quorum.members.iter().filter(is_partner).count() >= usize::from(quorum.threshold);
     match quorum.restored {
         _ if quorum.removed => None,
@@ -134,6 +138,9 @@ impl Waiting<'_> {
         let describe = |member: &&Member| match (member.online, member.epoch) {
             (false, _) => format!("{} is not connected", members.short(&member.peerid)),
             (true, None) => format!("{} reports no share", members.short(&member.peerid)),
+            (true, Some(epoch)) if member.state == Some(MemberState::NoShare) && need == Need::Partners => {
+                format!("{} has epoch {epoch}, but cannot use its share yet", members.short(&member.peerid))
+            }
             (true, Some(epoch)) => format!("{} has epoch {epoch}", members.short(&member.peerid)),
         };
         let states = Vec::from_iter(others.iter().map(describe)).join(", ");
