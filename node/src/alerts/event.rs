@@ -103,6 +103,19 @@ pub struct Event {
     pub data: Value,
 }
 
+/// The transaction, request or warning that a JSON body is about. The outbox stores only bodies.
+pub fn subject_of(body: &[u8]) -> Option<String> {
+    let event = Value::parse(std::str::from_utf8(body).ok()?).ok()?;
+    let (kind, fields): (_, &[_]) = match event.member("type").as_str()?.split_once('.')?.0 {
+        "deposit" => ("deposit", &["txid"]),
+        "request" | "decision" => ("request", &["id"]),
+        "warning" => ("warning", &["type", "id"]),
+        other => (other, &[]),
+    };
+    let values = Vec::from_iter(fields.iter().map(|field| event.member("data").member(field).val_str()));
+    Some(format!("{kind} {values:?} {}", event.member("wallet").val_str()))
+}
+
 impl Event {
     pub fn body(&self, format: Format, wallets: &dyn Wallets, console_url: Option<&str>) -> Vec<u8> {
         // Other members choose the names of wallets.

@@ -4,7 +4,7 @@
 //! it is delivered, unless its name ends in `.expiring`. Deposits are lasting, and so is every event of 0.4.0 and earlier, which
 //! may be one. An expiring event is sent even if it cannot be stored, so the warning that the disk is full still goes out.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -17,6 +17,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
+use super::event::subject_of;
 use super::options::Destination;
 use super::unix_time;
 use super::webhook::Client;
@@ -37,13 +38,27 @@ struct Delivery {
     time: u64,
     body: Bytes,
     expires: bool,
+    /// Events about one subject keep their order.
+    subject: Option<String>,
+    /// How often the server has refused it, or left it unanswered.
     failures: u32,
+    /// Events about other subjects go first.
+    is_set_aside: bool,
     due: Instant,
 }
 
 impl Delivery {
     fn new(id: &str, time: u64, body: Bytes, expires: bool) -> Self {
-        Self { id: id.to_owned(), time, body, expires, failures: 0, due: Instant::now() }
+        Self {
+            id: id.to_owned(),
+            time,
+            subject: subject_of(&body),
+            body,
+            expires,
+            failures: 0,
+            is_set_aside: false,
+            due: Instant::now(),
+        }
     }
 }
 
@@ -70,6 +85,23 @@ struct Queue {
 impl Queue {
     const fn load_of(&mut self, delivery: &Delivery) -> &mut Load {
         if delivery.expires { &mut self.expiring } else { &mut self.lasting }
+    }
+
+    /// The oldest event that waits behind no failed one, or else the failed one that is due first. A retry can take the whole
+    /// deadline, so it comes last.
+    fn next(&self) -> Option<(&u64, &Delivery)> {
+        let mut blocked = BTreeSet::new();
+        let mut retries = Vec::new();
+        for (number, delivery) in &self.deliveries {
+            if delivery.subject.as_ref().is_some_and(|subject| !blocked.insert(subject)) {
+                continue;
+            }
+            if !delivery.is_set_aside {
+                return Some((number, delivery));
+            }
+            retries.push((number, delivery));
+        }
+        retries.into_iter().min_by_key(|(_, delivery)| delivery.due)
     }
 
     fn insert(&mut self, number: u64, delivery: Delivery) {
@@ -165,6 +197,11 @@ impl Outbox {
         queue.deliveries.values().map(|delivery| delivery.time).chain(queue.behind_since).min()
     }
 
+    /// The ID of the oldest undelivered event.
+    pub fn oldest_id(&self) -> Option<String> {
+        self.queue().deliveries.values().next().map(|delivery| delivery.id.clone())
+    }
+
     pub fn is_disabled(&self) -> bool {
         self.queue().is_disabled
     }
@@ -189,23 +226,21 @@ impl Outbox {
         let _ = fs::remove_file(self.file(number, &delivery));
     }
 
-    /// Waits for the oldest event that is due.
+    /// Waits for the next event.
     async fn next(&self) -> (u64, Delivery) {
         loop {
             let now = Instant::now();
-            let earliest = {
-                let queue = self.queue();
-                if let Some((number, delivery)) = queue.deliveries.iter().find(|(_, delivery)| delivery.due <= now) {
-                    return (*number, delivery.clone());
-                }
-                queue.deliveries.values().map(|delivery| delivery.due).min()
+            let earliest = match self.queue().next() {
+                Some((number, delivery)) if delivery.due <= now => return (*number, delivery.clone()),
+                next => next.map(|(_, delivery)| delivery.due),
             };
             let _ = tokio::time::timeout_at(earliest.unwrap_or(now + LONGEST_PAUSE), self.added.notified()).await;
         }
     }
 
     /// Posts one event at a time. An outage pauses all of them, which keeps their order. An event that the server
-    /// refuses waits alone, so that it cannot block the others. Returns when the server answers 410.
+    /// refuses or keeps leaving unanswered holds up only those about the same subject. Returns
+    /// when the server answers 410.
     pub async fn deliver(self: Arc<Self>, client: Arc<Client>) {
         let Destination { target, format, .. } = &self.destination;
         let mut outages = 0_u32;
@@ -234,7 +269,10 @@ impl Outbox {
                 outages = outages.saturating_add(1);
                 tokio::time::sleep(pause).await;
             } else if let Some(delivery) = self.queue().deliveries.get_mut(&number) {
-                (delivery.failures, delivery.due) = (failures.saturating_add(1), Instant::now() + pause);
+                delivery.failures = failures.saturating_add(1);
+                delivery.due = Instant::now() + pause;
+                // A single lost answer may be the start of an outage.
+                delivery.is_set_aside = failures > 0 || !error.is_unanswered();
             }
         }
     }
@@ -310,6 +348,30 @@ mod tests {
             tokio::task::yield_now().await;
         }
         assert!(ids(&outbox).is_empty());
+    }
+
+    #[tokio::test]
+    async fn an_event_that_crashes_the_handler_holds_up_only_its_own_subject() {
+        let (folder, listener) = (tempfile::tempdir().unwrap(), TcpListener::bind("127.0.0.1:0").await.unwrap());
+        let url = format!("http://{}/hook", listener.local_addr().unwrap());
+        for (id, kind, txid) in
+            [("0a", "deposit.seen", "1"), ("0b", "deposit.dropped", "1"), ("0c", "deposit.seen", "2")]
+        {
+            open(folder.path(), &url)
+                .push(id, format!(r#"{{"type":"{kind}","data":{{"txid":"{txid}"}}}}"#).into_bytes());
+        }
+        tokio::spawn(open(folder.path(), &url).deliver(client(folder.path(), Proxies::default())));
+
+        for _ in 0..2 {
+            let (mut stream, mut request) = (listener.accept().await.unwrap().0, Vec::new());
+            while !request.ends_with(b"}}") {
+                stream.read_buf(&mut request).await.unwrap();
+            }
+            assert!(String::from_utf8(request).unwrap().contains("webhook-id: 0a"));
+        }
+        for id in ["0c", "0a", "0b"] {
+            assert_eq!(answer(&listener, 200).await, id);
+        }
     }
 
     #[tokio::test]

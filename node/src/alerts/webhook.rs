@@ -3,6 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
 use http_body_util::Full;
@@ -108,6 +109,8 @@ impl Target {
 pub enum PostError {
     #[error("no answer within {} s", .0.as_secs())]
     Deadline(Duration),
+    #[error("it took the request, and gave no answer within {} s", .0.as_secs())]
+    Silent(Duration),
     #[error(transparent)]
     Route(#[from] NoOnionProxy),
     #[error("{error}. {advice}")]
@@ -148,7 +151,22 @@ impl PostError {
     pub fn is_outage(&self) -> bool {
         match self {
             Self::Status { status, .. } => matches!(status.as_u16(), 429 | 502..=504),
-            _ => true,
+            _ => !self.is_unanswered(),
+        }
+    }
+
+    /// Whether the server took the whole request, and then closed the connection or stayed silent, as when a handler throws. A
+    /// server that closes without reading resets the connection instead.
+    pub fn is_unanswered(&self) -> bool {
+        match self {
+            Self::Silent(_) => true,
+            Self::Http(error) => {
+                // Many servers end TLS without its closing message.
+                let cause = std::error::Error::source(error).and_then(|cause| cause.downcast_ref::<std::io::Error>());
+                error.is_incomplete_message()
+                    || cause.is_some_and(|cause| cause.kind() == std::io::ErrorKind::UnexpectedEof)
+            }
+            _ => false,
         }
     }
 }
@@ -186,28 +204,43 @@ impl Client {
         let (host, port) = (target.host.as_str(), target.port);
         let proxy = proxy_for(&self.proxies, host)?;
         let deadline = if proxy.is_some() { PROXIED_DEADLINE } else { DEADLINE };
+        let is_connected = AtomicBool::new(false);
         let posted = async {
             match proxy {
-                Some(proxy) => self.send(proxy.connect(host, port).await?, target, request).await,
-                None => self.send(TcpStream::connect((host, port)).await?, target, request).await,
+                Some(proxy) => self.send(proxy.connect(host, port).await?, target, request, &is_connected).await,
+                None => self.send(TcpStream::connect((host, port)).await?, target, request, &is_connected).await,
             }
         };
-        tokio::time::timeout(deadline, posted).await.unwrap_or(Err(PostError::Deadline(deadline)))
+        tokio::time::timeout(deadline, posted).await.unwrap_or_else(|_| {
+            Err(if is_connected.load(Ordering::Relaxed) {
+                PostError::Silent(deadline)
+            } else {
+                PostError::Deadline(deadline)
+            })
+        })
     }
 
-    async fn send<S>(&self, stream: S, target: &Target, request: Request<Full<Bytes>>) -> Result<(), PostError>
+    async fn send<S>(
+        &self,
+        stream: S,
+        target: &Target,
+        request: Request<Full<Bytes>>,
+        is_connected: &AtomicBool,
+    ) -> Result<(), PostError>
     where
         S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
     {
-        let Some(name) = &target.tls_name else { return exchange(stream, request).await };
-        exchange(self.tls.connect(name.clone(), stream).await.map_err(PostError::of_handshake)?, request).await
+        let Some(name) = &target.tls_name else { return exchange(stream, request, is_connected).await };
+        exchange(self.tls.connect(name.clone(), stream).await.map_err(PostError::of_handshake)?, request, is_connected)
+            .await
     }
 }
 
-async fn exchange<S>(stream: S, request: Request<Full<Bytes>>) -> Result<(), PostError>
+async fn exchange<S>(stream: S, request: Request<Full<Bytes>>, is_connected: &AtomicBool) -> Result<(), PostError>
 where
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
 {
+    is_connected.store(true, Ordering::Relaxed);
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
     // Ends with this function, however that ends.
     let mut driver = JoinSet::new();
