@@ -84,10 +84,8 @@ impl<'a> Update<'a> {
         self.head(fact.log(), position).remove(fact, position);
         self.batch.delete(Family::Claims, fact_row_key(fact.topic, &fact.subject, &fact.author));
         self.batch.delete(Family::Claims, index_row_key(&fact.log(), &position));
-        // This member may have missed the removal that ended the value.
-        if fact.value.is_some() {
-            self.mark_unapplied(&FactKey::of(fact));
-        }
+        // This member may have missed the end of a value, and an ended one may have outranked a later lock.
+        self.mark_unapplied(&FactKey::of(fact));
         Ok(())
     }
 

@@ -1,13 +1,17 @@
 //! The limits that a busy service meets warn, name a remedy and refuse. Ended locks take no room.
 
+use std::collections::BTreeSet;
+
 use bitcoin::OutPoint;
-use keyless_cosigner::env::Instant;
+use keyless_cosigner::env::{Instant, entropy};
 use keyless_cosigner::wire::LeaseRange;
 use keyless_cosigner::wire::facts::Topic;
 use keyless_cosigner::wire::version::Feature;
 use keyless_rpc::wallet::backend::WarningKind;
 use keyless_sim::cluster::Cluster;
 use keyless_sim::links;
+use rand::Rng as _;
+use rand::seq::SliceRandom as _;
 use serde_json::{Value, json};
 use tss_wallet::wallet::keychain::{AddressType, Branch, ChainId};
 
@@ -79,6 +83,60 @@ async fn ended_locks_are_compacted_also_on_a_member_that_missed_their_end() {
         let share = node.manager.core().unwrap().state_by_name("w").unwrap();
         assert_eq!(share.facts().with_prefix(Topic::COIN_LOCK, &[]).unwrap().len(), 2);
     }
+    office.0.shutdown().await;
+}
+
+/// Without compaction, each member ends with the last change of every coin.
+#[keyless_sim::test]
+async fn compaction_changes_no_lock_whatever_the_history_and_the_absences() {
+    let mut rng = entropy::rng();
+    let mut office = Office(Cluster::with_wallet(3).await);
+    let coins = office.deposit(&[10_000; 280]).await;
+    let (watched, filler) = coins.split_at(20);
+    let mut locked = BTreeSet::new();
+    let mut change_some = async |office: &Office, member: usize, locked: &mut BTreeSet<OutPoint>| {
+        let chosen = watched.iter().copied().filter(|_| rng.gen_bool(0.5));
+        let (to_unlock, to_lock): (Vec<_>, Vec<_>) = chosen.partition(|coin| locked.contains(coin));
+        office.call(member, "lockunspent", json!([true, listed(&to_unlock)])).await;
+        office.call(member, "lockunspent", json!([false, listed(&to_lock), true])).await;
+        locked.retain(|coin| !to_unlock.contains(coin));
+        locked.extend(to_lock);
+        a_while().await;
+    };
+
+    let mut members = [0, 1, 2];
+    for round in 0..3 {
+        members.shuffle(&mut entropy::rng());
+        let [first, second, absent] = members;
+        for member in [absent, second, first, first] {
+            change_some(&office, member, &mut locked).await;
+        }
+
+        office.0.hub.detach(&office.peer(absent));
+        for unlock in [false, true, false, true] {
+            office.call(first, "lockunspent", json!([unlock, listed(filler), true])).await;
+            a_while().await;
+        }
+        change_some(&office, second, &mut locked).await;
+
+        // The returning member hears of the compaction and of the new locks from either author first.
+        let late = *[first, second].choose(&mut entropy::rng()).unwrap();
+        office.0.hub.detach(&office.peer(late));
+        for member in [absent, late] {
+            office.0.hub.attach(&office.peer(member));
+            a_while().await;
+        }
+        if round == 1 {
+            office.restart_last().await;
+        }
+        for member in members {
+            let expected = listed(&Vec::from_iter(locked.iter().copied()));
+            assert_eq!(office.call(member, "listlockunspent", json!([])).await, expected, "round {round}: {member}");
+        }
+    }
+    let share = office.0.nodes[0].manager.core().unwrap().state_by_name("w").unwrap();
+    assert!(!share.facts().versions(Topic::COMPACTION, &[]).unwrap().is_empty());
+    drop(share);
     office.0.shutdown().await;
 }
 
