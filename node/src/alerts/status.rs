@@ -48,8 +48,9 @@ fn warning(outbox: &Outbox) -> Option<String> {
     let lag_secs = lag_secs(outbox);
     (lag_secs >= OVERDUE_SECS).then(|| {
         format!(
-            "{webhook} has had an undelivered event for {} minutes. Check its receiver; the log has the cause.",
-            lag_secs / 60
+            "{webhook} has had an undelivered event for {} minutes. Check its receiver; the log has the cause.{}",
+            lag_secs / 60,
+            outbox.oldest_id().map(|id| format!(" The oldest event is {id}.")).unwrap_or_default()
         )
     })
 }

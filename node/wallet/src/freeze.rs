@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use keyless_cosigner::protocol::freeze;
+use keyless_cosigner::protocol::requests::handover;
 use keyless_cosigner::protocol::warnings::outdated_members;
 use keyless_cosigner::wire::refusal::peer_name;
 use keyless_cosigner::{Cosigner, EpochState};
@@ -10,6 +11,7 @@ use keyless_cosigner::{Cosigner, EpochState};
 use crate::database::DatabaseError;
 use crate::lineage::Lineage;
 use crate::quorum::{Keys, Quorum};
+use crate::releases;
 use crate::warnings;
 
 /// The members that this node's operator runs, its own first.
@@ -49,11 +51,25 @@ pub(crate) async fn freeze(keys: &Keys, reason: &str) -> Vec<String> {
         };
         messages.push(format!("{} {state}. {advice}.", peer_name(member)));
     }
-    messages.extend(outdated.iter().map(|member| warnings::outdated(member).message));
+    messages.extend(outdated.iter().map(|member| warnings::outdated(member, &releases::WITHOUT_FREEZES).message));
     if unconfirmed.len() >= usize::from(share_state.threshold()) {
         messages.push("The members that have not confirmed the freeze are enough to sign a payment.".to_owned());
     }
+    messages.extend(unheld_predecessors(cosigner, share_state));
     messages
+}
+
+/// This node cannot see whether the freeze has reached a predecessor of which it has no share.
+fn unheld_predecessors(cosigner: &Cosigner, share_state: &EpochState) -> Vec<String> {
+    let unheld = handover::holders(share_state).into_iter().filter(|(wallet, _)| cosigner.state(wallet).is_none());
+    let describe = |holders: Vec<_>| {
+        format!(
+            "This node has no share of a predecessor, which can pay until one of its members has heard of the freeze: {}. Ask \
+             them whether it is frozen.",
+            Vec::from_iter(holders.iter().map(peer_name)).join(", ")
+        )
+    };
+    unheld.map(|(_, holders)| describe(holders)).collect()
 }
 
 /// Whether the other members that are not known to be frozen are enough to sign.

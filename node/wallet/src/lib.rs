@@ -22,6 +22,7 @@
 //! | `ledger` | a loaded wallet's ledger, its lock, and its notices for `-walletnotify` and webhooks |
 //! | `prune_lock` | the locks that make pruning wait for the wallets |
 //! | `quorum` | a loaded wallet's share and quorum |
+//! | `releases` | the releases with known faults, and the members that run one |
 //! | `catch_up` | whether a member has caught up with the others |
 //! | `lineage` | a wallet's predecessors and successors on this node |
 //! | `open_coins` | the coins whose spend is not confirmed, for warnings |
@@ -89,6 +90,7 @@ mod payments;
 mod policy;
 mod prune_lock;
 mod quorum;
+mod releases;
 mod replication;
 mod retirement;
 mod rpc;

@@ -136,7 +136,7 @@ pub(crate) fn open_replacement(keys: &Keys, lost: &str, by: &str) -> Result<Repl
 pub(crate) fn suspend(keys: &Keys, wallet: &str, peerid: &str, reason: Option<&str>) -> Result<(), MembershipError> {
     // A member that has left can still freeze the wallet through a relay. It may also rejoin, so its suspension stays in force.
     let is_suspended = |member: &MemberId| reason.is_none() && keys.share_state.suspended().contains(member);
-    let is_known = |member: &MemberId| keys.share_state.is_or_was_member(member) || is_suspended(member);
+    let is_known = |member: &MemberId| keys.share_state.is_suspendable(member) || is_suspended(member);
     let member = parse_member(peerid).filter(is_known);
     let member = member.ok_or_else(|| MembershipError::NotAMember(peerid.to_owned()))?;
     suspension::suspend(keys.quorum.core().replication(), &keys.share_state, member, reason)

@@ -3,6 +3,7 @@
 //! [`Payments`] is the entry point. Each call gets a record in the [`PaymentTable`], and the [`Payer`] carries it out.
 //! Whether a call pays at all is settled first: `history` gathers the `evidence`, `decision` judges it, and `send` acts on that.
 
+mod abandoned;
 mod abort;
 mod attempts;
 pub(crate) mod bump;
@@ -106,14 +107,7 @@ impl Payments {
             timeout: options.signing_timeout,
         };
         let payer = Payer {
-            funder: Funder::new(
-                ledger.clone(),
-                quorum.clone(),
-                pool.clone(),
-                chain.clone(),
-                options.clone(),
-                readiness,
-            ),
+            funder: Funder::new(ledger.clone(), pool.clone(), chain.clone(), options.clone(), readiness),
             table: Arc::new(PaymentTable::new(ledger.clone(), quorum.clone(), chain.clone())),
             in_progress: Arc::default(),
             lineage,
@@ -185,7 +179,7 @@ impl Payments {
             .quorum
             .keys()
             .zip(parse_id(id))
-            .map_or(Ok(false), |(keys, id)| abort::abort(&self.payer.table, &keys, id))
+            .map_or(Ok(false), |(keys, id)| abort::abort(&self.payer.table, &self.payer.signer, &keys, id))
     }
 
     /// Waits until a sweep would find every coin.

@@ -136,11 +136,12 @@ impl Replicator {
         Ok((value, follow_up))
     }
 
-    /// Restores the coin locks that other members hold. Must run before the wallet's first payment.
+    /// Restores the coin locks that other members hold, and their abandonments. Must run before the wallet's first payment.
     pub(crate) fn load(&self) -> Result<()> {
         *self.resubmission.lock() =
             self.member().filter(|_| self.parts.broadcaster.has_unconfirmed()).map(|_| Instant::now());
         self.step(|step| settings::end_own_temporary_locks(step)?.iter().try_for_each(|key| topics::apply(step, key)))?;
+        self.step(abandonment::follow_all)?;
         Ok(())
     }
 

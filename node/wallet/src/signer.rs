@@ -100,6 +100,11 @@ impl Signer {
         self.calls.coins()
     }
 
+    /// Aborts the call for signatures that has had this session. Returns the sessions to stop, or none if no call is aborted.
+    pub(crate) fn abort_call(&self, session: tss_wallet::SessionId) -> Vec<tss_wallet::SessionId> {
+        self.calls.abort(session)
+    }
+
     async fn sign(&self, subject: &Subject, terms: Terms<'_>) -> Result<Vec<Signature>, SigningError> {
         let keys = self.quorum.signing_keys()?;
         self.lineage.hand_over_if_embedded(&keys);
@@ -194,12 +199,12 @@ impl Signer {
         let call = self.calls.for_transaction(&tx, reply);
         let (sighash, coins) = (SighashChoice::new(sighash.0)?, self.coins_for(&tx, prevouts)?);
         if let Some(items) = self.plain_items(&tx, &coins, sighash) {
-            let signatures = self.sign_items(&tx, &coins, &items, call.terms()).await?;
+            let signatures = call.run(async |terms| self.sign_items(&tx, &coins, &items, terms).await).await?;
             apply_signatures(&mut tx, &items, &signatures)
                 .map_err(|error| SigningError::from(QuorumError::Internal(error.to_string())))?;
             return Ok(SignedTransaction { tx, complete: true, errors: Vec::new() });
         }
-        let signed = self.sign_transaction(&tx, &coins, sighash.byte(), call.terms()).await?;
+        let signed = call.run(async |terms| self.sign_transaction(&tx, &coins, sighash.byte(), terms).await).await?;
         let complete = signed.complete();
         let errors = signed.errors.into_iter().map(|error| InputError { input: error.input, text: error.text });
         Ok(SignedTransaction { tx: signed.tx, complete, errors: errors.collect() })
@@ -293,7 +298,7 @@ impl Signer {
         if options.sign {
             let call = self.calls.for_transaction(&outline.tx, reply);
             let plan = self.plan_psbt(&job, &outline, &coins)?;
-            self.fulfil(plan, &mut job.inputs, call.terms()).await?;
+            call.run(async |terms| self.fulfil(plan, &mut job.inputs, terms).await).await?;
         }
         Ok(self.engine.complete_psbt(&job)?)
     }
@@ -319,11 +324,13 @@ impl Signer {
         let call = self.calls.for_message(text, reply);
         let item = self.ledger.lock().message_item(script, text);
         let item = match item {
-            Err(MessageError::NotOurs) => return self.sign_message_with_imported_key(script, text, call.terms()).await,
+            Err(MessageError::NotOurs) => {
+                return call.run(async |terms| self.sign_message_with_imported_key(script, text, terms).await).await;
+            }
             item => item?,
         };
         let subject = Subject::Message { text: text.to_owned(), key: item.key.id };
-        match self.sign(&subject, call.terms()).await?.first() {
+        match call.run(async |terms| self.sign(&subject, terms).await).await?.first() {
             Some(Signature::Ecdsa { signature, .. }) => Ok(encode_message_signature(&item, signature)?),
             _ => Err(MessageError::Invalid.into()),
         }

@@ -3,9 +3,7 @@
 use keyless_cosigner::EpochState;
 use keyless_cosigner::protocol::freeze::frozen_members;
 use keyless_cosigner::protocol::rollback::policy_concern;
-use keyless_cosigner::protocol::warnings::{
-    failed_disks, members_without_guarantees, outdated_members, recent_loosenings,
-};
+use keyless_cosigner::protocol::warnings::{failed_disks, recent_loosenings, unconfirmed_policies};
 use keyless_cosigner::share::suspensions::Suspension;
 use keyless_cosigner::wire::freeze::Freeze;
 use keyless_cosigner::wire::refusal::peer_name;
@@ -21,6 +19,7 @@ use crate::chain_sync::coverage::LeaseCoverage;
 use crate::health::{absence, descriptors, rules, write_failure};
 use crate::ledger::SharedLedger;
 use crate::quorum::Keys;
+use crate::releases::{self, Release};
 use crate::{chain_sync, fallback, limits, retirement};
 
 /// All warnings of a wallet, the most urgent first. Asks no other member.
@@ -49,11 +48,11 @@ pub(crate) fn of_wallet(
     warnings.extend(share_state.known_suspensions().into_iter().map(|suspension| suspended(suspension, me)));
     warnings.extend(loosenings(keys));
     warnings.extend(unconfirmed_policy(me, share_state));
+    warnings.extend(unconfirmed_policies(share_state).iter().map(asks_about_everything));
     warnings.extend(rules::warnings(share_state));
     warnings.extend(descriptors::warnings(keys));
     warnings.extend(absence::warnings(keys));
-    warnings.extend(outdated_members(quorum.core().peers(), share_state).iter().map(outdated));
-    warnings.extend(members_without_guarantees(quorum.core().peers(), share_state).iter().map(without_guarantees));
+    warnings.extend(releases::outdated(keys).iter().map(|(member, release)| outdated(member, release)));
     warnings.extend(limits::warnings(keys, pool));
     warnings.extend(key_changes::warnings(keys));
     warnings.extend(automatic.warnings());
@@ -89,7 +88,9 @@ fn frozen(share_state: &EpochState, author: &MemberId, freeze: &Freeze, me: Memb
     let mut warning = Warning::new(WarningKind::WalletFrozen, message)
         .advise(" When the danger is over, each member's administrator runs unfreezewallet.");
     (warning.members, warning.reported_by) = (vec![by.clone()], (*author != me).then(|| by.clone()));
-    if share_state.index_of(author).is_none() {
+    if !freeze.is_valid(&share_state.wallet(), author) {
+        warning = warning.explain(" The freeze has spread from a successor of this wallet.");
+    } else if share_state.index_of(author).is_none() {
         let relay = share_state.freezes().relay(author).filter(|relay| ![me, *author].contains(relay));
         let relay = relay.map(|relay| peer_name(&relay));
         let origin = relay.as_ref().map_or_else(
@@ -155,22 +156,14 @@ fn unconfirmed_policy(me: MemberId, share_state: &EpochState) -> Option<Warning>
         .map(|_| Warning::new(WarningKind::PolicyUnconfirmed, UNCONFIRMED.to_owned()).advise(ADVICE))
 }
 
-/// Names the guarantees that wait for a member's upgrade.
-pub(crate) fn outdated(member: &MemberId) -> Warning {
-    let predicate = "runs Keyless 0.2.0 or earlier. It ignores a freeze, may resend a cancelled payment, may sign a rejected \
-                     request or one that a suspended member made, and does not announce when it loosens its policy. Until all \
-                     members are upgraded, an identical transaction that is sent again keeps its request ID and the earlier \
-                     answers. Upgrade Keyless there.";
-    self_reported(WarningKind::MemberOutdated, member, predicate)
+fn asks_about_everything(member: &MemberId) -> Warning {
+    let predicate = "has lost recent changes, so it signs nothing by its rules until its operator confirms its policy.";
+    self_reported(WarningKind::MemberPolicyUnconfirmed, member, predicate)
 }
 
-/// Names the guarantees that wait for the upgrade of a member of 0.3.0.
-fn without_guarantees(member: &MemberId) -> Warning {
-    let predicate = "runs Keyless 0.3.0, so guarantees 2 to 7 and 9 to 15 of the manual wait for its upgrade. It may sign a \
-                     rejected payment by an earlier approval, pay a repeated call twice, take the coins of a waiting payment, \
-                     send a payment made with -walletbroadcast=0, and sign by an old policy after a restore or damage. Its own \
-                     waiting payments name no obstacle. Upgrade Keyless there.";
-    self_reported(WarningKind::MemberOutdated, member, predicate)
+/// Names the faults that last until a member's upgrade.
+pub(crate) fn outdated(member: &MemberId, release: &Release) -> Warning {
+    self_reported(WarningKind::MemberOutdated, member, &release.describe())
 }
 
 fn backup(share_state: &EpochState, automatic: &AutomaticBackup) -> Option<Warning> {

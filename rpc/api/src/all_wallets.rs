@@ -65,7 +65,8 @@ pub struct Replacement {
 /// A row of `listremainingwallets`.
 #[result]
 pub struct Remaining {
-    /// The action, named as in the argument.
+    /// The action, named as in the argument. A member that has left one wallet is to be removed from the others
+    /// ("remove"), but its share must stay where every member is needed to sign ("keep").
     pub action: Action,
     /// The peer ID of the member that it is about.
     pub member: Option<String>,
@@ -75,6 +76,8 @@ pub struct Remaining {
     pub summary: Option<Prose>,
     /// The arguments of keyless-cli that continue it. A word in angle brackets is for the operator to fill in.
     pub command: Vec<String>,
+    /// What to know before the action.
+    pub warnings: IfAny<String>,
 }
 
 #[result]
@@ -89,6 +92,8 @@ pub enum Action {
     Restore,
     Unlock,
     Encrypt,
+    Remove,
+    Keep,
     #[default]
     #[serde(other)]
     Unknown,
@@ -120,7 +125,12 @@ pub struct HeldShare {
     pub epoch: u64,
     pub fingerprint: String,
     pub members: Vec<String>,
+    pub threshold: usize,
     pub former_members: Vec<String>,
+    /// The members, the former members, and those of successors whose freezes have arrived.
+    pub suspendable: Vec<String>,
+    /// For each predecessor and successor, the members that both wallets have.
+    pub shared_with_relatives: Vec<Vec<String>>,
     /// The members that this node has suspended.
     pub suspended: Vec<String>,
     pub is_loaded: bool,

@@ -149,6 +149,8 @@ pub struct Member {
     pub suspended: bool,
     /// The members that report having suspended it. This does not bind the others.
     pub suspended_by: Vec<String>,
+    /// Every member must sign, so the others cannot replace this one.
+    pub irreplaceable: IfTrue,
     /// When it was last connected (Unix time), if known. It survives restarts.
     pub lastseen: Nullable<u64>,
     /// The epoch of its share, as it reports it. null if it is offline or reports none.

@@ -68,7 +68,7 @@ pub fn run(client: &Client<'_>, options: &Options, words: &[String]) -> Result<O
     let mut text = node_text(network.member("result"), chain.member("result"), palette);
     text.push_str(&wallet_text(wallet_info.member("result"), balances.member("result"), palette));
     text.push_str(&balances_text(&all_balances, palette));
-    let warnings = network.member("result").member("warnings").val_str().to_owned();
+    let warnings = warnings_text(network.member("result").member("warnings"));
     let warnings = if warnings.is_empty() { "(none)" } else { &warnings };
     text.push_str(&format!("{}Warnings:{} {warnings}", palette.yellow, palette.reset));
     Ok(Outcome { text, code: 0 })
@@ -175,6 +175,14 @@ fn balances_text(balances: &[(String, String)], palette: Palette) -> String {
     }
     text.push('\n');
     text
+}
+
+/// Core's client shows nothing of a list of warnings, which would hide a dead webhook. The notice that every node has stays
+/// hidden, so that a healthy node gives Core's output.
+fn warnings_text(warnings: &Value) -> String {
+    let Some(list) = warnings.as_arr() else { return warnings.val_str().to_owned() };
+    let texts = list.iter().map(Value::val_str).filter(|text| !text.starts_with("This is a pre-release test build"));
+    Vec::from_iter(texts).join(" ")
 }
 
 #[cfg(test)]

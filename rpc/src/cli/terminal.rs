@@ -84,11 +84,20 @@ pub fn confirm_or_skip(question: &str) -> Result<Option<bool>, CliError> {
 
 /// Shows a numbered menu and returns the value of the chosen entry. The first entry is the default.
 pub fn choose<'a, T>(question: &str, entries: &'a [(impl AsRef<str>, T)]) -> Result<&'a T, CliError> {
+    menu(entries, || ask_or(question, "1"))
+}
+
+/// Like [`choose`], for a choice that Enter alone must not make.
+pub fn choose_without_default<'a, T>(question: &str, entries: &'a [(impl AsRef<str>, T)]) -> Result<&'a T, CliError> {
+    menu(entries, || ask(question))
+}
+
+fn menu<T>(entries: &[(impl AsRef<str>, T)], answer: impl Fn() -> Result<String, CliError>) -> Result<&T, CliError> {
     for (index, (text, _)) in entries.iter().enumerate() {
         say(&format!("  {}) {}", index + 1, text.as_ref()));
     }
     loop {
-        let number = ask_or(question, "1")?.parse::<usize>().ok();
+        let number = answer()?.parse::<usize>().ok();
         match number.and_then(|number| entries.get(number.checked_sub(1)?)) {
             Some((_, value)) => return Ok(value),
             None => say(&format!("Please enter a number from 1 to {}.", entries.len())),

@@ -60,6 +60,16 @@ pub async fn explain<T>(call: impl Future<Output = Result<T, RpcError>>) -> Resu
 }
 
 impl RpcError {
+    /// Appends warnings to the message, and keeps the cause.
+    pub(crate) fn followed_by(self, warnings: &[String]) -> Self {
+        let Explained { mut error, cause } = self.into();
+        warnings.iter().for_each(|warning| error.message += &format!("\nWarning: {warning}"));
+        match cause {
+            Some(cause) => error.because(cause),
+            None => error,
+        }
+    }
+
     /// Gives the error a cause for the rest of the current call. Outside [`explain`] this has no effect.
     #[must_use]
     pub fn because(self, cause: impl Into<Cause>) -> Self {

@@ -14,7 +14,7 @@ use keyless_api::all_wallets::{Action, Remaining};
 use keyless_api::named;
 
 use self::scope::Scope;
-pub(super) use self::scope::{Task, left_out, others_remaining};
+pub(super) use self::scope::{Task, change_warnings, left_out, others_remaining};
 use super::select;
 use crate::args::Args;
 use crate::backend::Ctx;
@@ -102,7 +102,7 @@ pub(super) const METHODS: &[Declaration] = &[
             opt(
                 "action",
                 Kind::Str,
-                "One of freeze, unfreeze, suspend, resume, replace, recover, refresh, restore, unlock and encrypt."
+                "One of freeze, unfreeze, suspend, resume, replace, remove, keep, recover, refresh, restore, unlock and encrypt."
             )
             .text(),
             opt("member", Kind::Str, "For suspend, resume and replace: the member's peer ID or name.").text(),
@@ -114,12 +114,17 @@ async fn listremainingwallets(ctx: Ctx, args: Args) -> Result<Vec<Remaining>, Ex
     let member = args.opt_str(1)?.map(|member| select::member(&ctx, member)).transpose()?;
     let scope = Scope::load(&ctx, member.as_deref()).await?;
     let Some(action) = args.opt_str(0)?.map(named::<Action>) else { return scope.unfinished().await };
-    let needs_member = matches!(action, Action::Suspend | Action::Resume | Action::Replace);
+    let needs_member =
+        matches!(action, Action::Suspend | Action::Resume | Action::Replace | Action::Remove | Action::Keep);
     if action == Action::Unknown || needs_member != member.is_some() {
-        let message = "Invalid action: give suspend, resume or replace with a member, or another action from \
+        let message = "Invalid action: give suspend, resume, replace, remove or keep with a member, or another action from \
                        help listremainingwallets without one";
         return Err(RpcError::invalid_parameter(message).into());
     }
     let task = Task { action, member: member.as_deref() };
-    Ok(vec![task.row(scope.remaining(task).await?)])
+    let mut row = task.row(scope.remaining(task).await?);
+    if let Task { action: Action::Replace, member: Some(member) } = task {
+        row.warnings = scope.replacement_warnings(member);
+    }
+    Ok(vec![row])
 }

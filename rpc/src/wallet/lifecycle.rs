@@ -15,7 +15,7 @@ use crate::backend::Ctx;
 use crate::declaration::prelude::*;
 use crate::error::{Reason, RpcError};
 
-use super::all_wallets::{Task, left_out, others_remaining};
+use super::all_wallets::{Task, change_warnings, left_out, others_remaining};
 use super::backend::{self, Redealt, Result};
 use super::select;
 
@@ -192,12 +192,10 @@ async fn resharequorum(ctx: Ctx, args: Args) -> Result<Reshared> {
     let done = match select::wallet(&ctx) {
         Ok(wallet) => {
             let (threshold, members) = requested()?;
-            let before = wallet.quorum().await?.map(|quorum| quorum.members).unwrap_or_default();
-            let mut done = wallet.reshare(threshold, &members).await?;
-            for leaver in before.iter().filter(|member| !members.contains(&member.peerid)) {
-                let task = Task::about(Action::Replace, &leaver.peerid);
-                done.warnings.extend(others_remaining(&ctx, task, wallet.name()).await);
-            }
+            let warnings = change_warnings(&ctx, wallet.name(), &members).await;
+            // Outside regtest the call ends with an error while it waits for approval, so that has the warnings too.
+            let mut done = wallet.reshare(threshold, &members).await.map_err(|error| error.followed_by(&warnings))?;
+            done.warnings.extend(warnings);
             done
         }
         // The call may repeat one that has since removed this member, which unloads the wallet.

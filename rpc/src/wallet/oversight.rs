@@ -205,6 +205,12 @@ async fn listpendingapprovals(ctx: Ctx, args: Args) -> Result<Vec<Request>, RpcE
         shared::name_recipients(wallet.as_ref(), &mut row.payments).await?;
         rows.push(row);
     }
+
+    for row in &mut rows {
+        if let Some((wallet, members)) = row.wallet.as_ref().zip(row.members.as_ref()) {
+            row.warnings = super::all_wallets::change_warnings(&ctx, wallet, members).await;
+        }
+    }
     Ok(rows)
 }
 

@@ -220,6 +220,7 @@ async fn getquoruminfo(ctx: Ctx, _args: Args) -> Result<QuorumInfo> {
     let quorum = wallet.quorum().await?.ok_or_else(|| RpcError::wallet("Error: this wallet has no quorum"))?;
     let (status, health) = (wallet.quorum_status().await?, wallet.health().await?);
     let (paper, warnings) = (wallet.paper_status().await?, wallet.warnings().await?);
+    let irreplaceable = usize::from(quorum.threshold) == quorum.members.len();
     let member = |member: QuorumMember| {
         let label = wallets.member_label(&member.peerid);
         let unready = health.as_ref().and_then(|health| health.unready.get(&member.peerid));
@@ -233,6 +234,7 @@ async fn getquoruminfo(ctx: Ctx, _args: Args) -> Result<QuorumInfo> {
             blocks: member.blocks,
             suspended: member.suspended,
             suspended_by: member.suspended_by,
+            irreplaceable,
             lastseen: member.last_seen,
             epoch: if member.is_self { Some(quorum.epoch) } else { status.epochs.get(&member.peerid).copied() },
             refuses: status.unready.get(&member.peerid).cloned(),

@@ -1,5 +1,7 @@
 //! One action covers all of a member's wallets: through RPC, in the web console, and in a terminal.
 
+mod worlds;
+
 use std::path::{Path, PathBuf};
 
 use keyless_tests::daemon::free_port;
@@ -274,6 +276,7 @@ fn one_command_on_each_machine_replaces_a_member_in_both_wallets() {
     let shown = [ALICE, BOB].map(|member| {
         let mut approve = terminal(&quorum.members[member], &["-approve", &setup_code(&dave)]);
         approve.answer("Whose place", "");
+        assert!(approve.answer("Whose place", "1").contains("Please enter a number"));
         assert!(approve.answer("Approve the replacement?", "y").contains("the wallets \"vault\" and \"wages\""));
         if member == BOB {
             approve.answer("Passphrase (Enter leaves it locked)", PASSPHRASE);
@@ -408,4 +411,14 @@ fn the_console_stops_refreshes_restores_and_replaces_in_all_wallets() {
     office.submit(BOB, &[fields[0], fields[2]], "Unlock", "also unlocked in the wallet \"wages\"");
     assert_pays(&dave, "wages");
     assert_eq!(office.browser.problems, Vec::<Value>::new());
+}
+
+#[test]
+fn a_member_that_has_lost_one_of_its_wallets_is_not_ready() {
+    let mut quorum = company();
+    let node = &mut quorum.members[ALICE];
+    node.stop();
+    std::fs::remove_dir_all(node.net_dir().join("wallets/wages")).unwrap();
+    node.start();
+    until_true("/ready names the lost wallet", DEADLINE, || node.rpc().get("/ready").unwrap().1.contains("wages"));
 }

@@ -80,6 +80,7 @@ fn card(page: &Page, request: &Request) -> Markup {
     };
     let warnings = html! {
         (obstacle(page, request))
+        @for warning in &request.warnings { (banner(Tone::Warn, prose(page, warning))) }
         @if !request.payer_warnings.is_empty() {
             (banner(Tone::Warn, html! { "The payer was warned:" @for text in &request.payer_warnings { div { q { bdi { (text) } } } } }))
         }

@@ -367,6 +367,8 @@ pub async fn exchange_status(cx: Gossip<'_>, member: MemberId) {
     let is_listed = |share_state: &Arc<EpochState>| status.wallets.iter().any(|row| row.wallet == share_state.wallet());
     let unlisted = cx.shares.all().iter().filter(|of| is_of(of) && !is_listed(of)).map(|of| of.wallet()).collect();
     ask_about_unlisted(cx, member, unlisted);
+    let lost = status.wallets.iter().filter(|row| cx.shares.get(&row.wallet).is_none());
+    cx.shares.note_reported_lost(member, lost.map(|row| row.name.clone()).collect());
     for row in status.wallets {
         let Some(share_state) = cx.shares.get(&row.wallet) else { continue };
         share_state.later().note_claimed(row.epoch);

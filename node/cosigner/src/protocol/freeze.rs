@@ -9,6 +9,7 @@ use tss_wallet::MemberId;
 use crate::context::parts::Publishing;
 use crate::env::{Instant, sleep};
 use crate::error::state::StateError;
+use crate::protocol::lineage;
 use crate::protocol::replication::freezes::{audit_entry, commit, obey};
 use crate::session::messenger::Messenger;
 use crate::share::epoch::EpochState;
@@ -21,7 +22,11 @@ use crate::wire::version::Feature;
 /// Freezes the wallet here and tells the other members. An error means only that the freeze is not yet durable here.
 pub fn freeze(cx: Publishing<'_>, share_state: &EpochState, reason: &str) -> Result<(), StateError> {
     // The time keeps the number above those of freezes that this member has lost in a restore.
-    let number = share_state.freezes().record().latest(&cx.me()).saturating_add(1).max(cx.chain.now());
+    // The number must also be new in the predecessors, to which the freeze spreads.
+    let latest = |share_state: &EpochState| share_state.freezes().record().latest(&cx.me());
+    let relatives = lineage::relatives(share_state.wallet(), cx.shares.all());
+    let of_predecessors = relatives.iter().filter(|other| other.is_predecessor).map(|other| latest(&other.share_state));
+    let number = of_predecessors.fold(latest(share_state), u64::max).saturating_add(1).max(cx.chain.now());
     let freeze = Freeze::new(&share_state.wallet(), cx.peers.identity(), number, share_state.epoch(), reason);
     obey(cx, share_state, cx.me(), freeze, cx.me());
     commit(cx, share_state)

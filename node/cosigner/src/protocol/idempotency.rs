@@ -69,9 +69,12 @@ pub(super) fn answer(
     let timeout = if asks { Duration::from_secs(OPEN_SECONDS) } else { settings.signing_timeout };
     // Take the lease first, so that its holder learns of everything signed before it.
     let held = !request.is_look_up() && !holds(share_state).take(request, by, Instant::now(), timeout);
-    let known = share_state.payments().payment_by_digest(&request.name)?;
-    let transaction = known.as_ref().and_then(|claim| host.get()?.payment(share_state.wallet(), claim));
-    let transaction = transaction.map(|transaction| Blob(serialize(&transaction)));
+
+    // An answer names one attempt: the one that stands, or else the last.
+    let attempts = share_state.payments().attempts(&request.name)?;
+    let standing = attempts.iter().find_map(|claim| Some((claim, host.get()?.payment(share_state.wallet(), claim)?)));
+    let known = standing.as_ref().map(|(claim, _)| *claim).or(attempts.first()).cloned();
+    let transaction = standing.map(|(_, transaction)| Blob(serialize(&transaction)));
     let heard_of = payments::coins_of(share_state, &request.name).into_iter().collect();
     Ok(KeyAnswer { held, asks, known, transaction, heard_of, related: Vec::new() })
 }

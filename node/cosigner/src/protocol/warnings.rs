@@ -13,6 +13,7 @@ use crate::context::parts::Publishing;
 use crate::error::facts::FactError;
 use crate::protocol::replication::reports::{has_other_operators, own_report, publish_report, send_unstored};
 use crate::protocol::replication::{descriptors, freezes, suspensions};
+use crate::protocol::rollback::policy_concern;
 use crate::schema::rows;
 use crate::session::messenger::Messenger;
 use crate::share::epoch::EpochState;
@@ -21,8 +22,8 @@ use crate::share::{copies, rosters};
 use crate::wire::refusal::peer_name;
 use crate::wire::version::{Feature, Negotiated};
 use crate::wire::warnings::{
-    BackupKeyInUse, DiskFailure, FormerRosters, Loosening, Loosenings, MAX_LOOSENINGS, MAX_REPORT_BYTES,
-    PolicyReplaced, Report, RetiredFor, ShareCopies, shortened,
+    AsksAboutEverything, BackupKeyInUse, DiskFailure, FormerRosters, Loosening, Loosenings, MAX_LOOSENINGS,
+    MAX_REPORT_BYTES, PolicyReplaced, Report, RetiredFor, ShareCopies, shortened,
 };
 
 /// How long a loosening is shown after it has both arrived here and taken effect.
@@ -46,6 +47,7 @@ pub(crate) fn maintain(cx: Publishing<'_>) {
         publish_suspensions(cx, &share_state);
         publish_retirement(cx, &share_state);
         publish_policy_replaced(cx, &share_state);
+        publish_unconfirmed_policy(cx, &share_state);
         warn_if_unpublished(&share_state, descriptors::publish_own(cx, &share_state));
         rows::or_warn(share_state.db(), descriptors::remember(cx, &share_state));
         if own_report::<DiskFailure>(cx.me(), &share_state).is_some() {
@@ -128,6 +130,19 @@ pub fn publish_backup_key(cx: Publishing<'_>, share_state: &EpochState, fingerpr
     publish(cx, share_state, Some(&report));
 }
 
+fn publish_unconfirmed_policy(cx: Publishing<'_>, share_state: &EpochState) {
+    let report = policy_concern(cx.me(), share_state).map(|_| AsksAboutEverything);
+    if report != own_report(cx.me(), share_state) {
+        publish(cx, share_state, report.as_ref());
+    }
+}
+
+/// The other members that report that their policy is unconfirmed.
+pub fn unconfirmed_policies(share_state: &EpochState) -> Vec<MemberId> {
+    let reported = reports::<AsksAboutEverything>(share_state.facts());
+    share_state.others().filter(|member| reported.contains_key(member)).collect()
+}
+
 /// `None` withdraws the report.
 fn publish<T: Report>(cx: Publishing<'_>, share_state: &EpochState, report: Option<&T>) {
     warn_if_unpublished(share_state, publish_report(cx, share_state, report));
@@ -195,15 +210,6 @@ pub fn outdated_members(peers: &Messenger, share_state: &EpochState) -> BTreeSet
         link => !Negotiated::of(link.as_ref()).has(Feature::Withdrawals),
     };
     share_state.others().filter(is_outdated).collect()
-}
-
-/// The connected members that run 0.3.0.
-pub fn members_without_guarantees(peers: &Messenger, share_state: &EpochState) -> BTreeSet<MemberId> {
-    let is_meant = |member: &MemberId| {
-        let speaks = peers.negotiated(member);
-        peers.is_online(member) && speaks.has(Feature::Withdrawals) && !speaks.has(Feature::Guarantees)
-    };
-    share_state.others().filter(is_meant).collect()
 }
 
 /// The other members that report that they cannot write, each with the cause in printable form.

@@ -40,6 +40,8 @@ pub const REPORTED_PREFIX: &[u8] = b"told/";
 pub const PAYMENT_PREFIX: &[u8] = b"payment/";
 /// Key prefix of a second index of idempotent payments, in signing order.
 pub const PAYMENT_ORDER_PREFIX: &[u8] = b"named/";
+/// Followed by the digest of an idempotency key, and the txid of an attempt that was not the last. The value is empty.
+pub const EARLIER_ATTEMPT_PREFIX: &[u8] = b"earlier-attempt/";
 /// Key prefix of the rows, one per sender.
 pub const GOSSIPED_PAYMENTS_PREFIX: &[u8] = b"hearsay/";
 

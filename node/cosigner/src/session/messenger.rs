@@ -62,7 +62,7 @@ impl Messenger {
         &self.carrier
     }
 
-    pub(crate) fn is_online(&self, member: &MemberId) -> bool {
+    pub fn is_online(&self, member: &MemberId) -> bool {
         self.carrier.is_online(&peer_id_of(member.0))
     }
 
@@ -70,7 +70,7 @@ impl Messenger {
         self.carrier.link(&peer_id_of(member.0))
     }
 
-    pub(crate) fn negotiated(&self, member: &MemberId) -> Negotiated {
+    pub fn negotiated(&self, member: &MemberId) -> Negotiated {
         Negotiated::of(self.link(member).as_ref())
     }
 

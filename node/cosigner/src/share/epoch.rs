@@ -210,6 +210,11 @@ impl EpochState {
         self.standby.unanswered(self.known_suspensions(), &self.suspended())
     }
 
+    /// Whether a suspension of this peer has any effect: it is or was a member, or its freeze of a successor has arrived.
+    pub fn is_suspendable(&self, peer: &MemberId) -> bool {
+        self.is_or_was_member(peer) || self.freezes().record().latest(peer) > 0
+    }
+
     /// Whether a peer is a member, or a former one whose facts this member keeps.
     pub fn is_or_was_member(&self, peer: &MemberId) -> bool {
         self.index_of(peer).is_some() || self.facts().authors().contains(peer)

@@ -3,13 +3,14 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use bitcoin::hashes::Hash as _;
 use bitcoin::{OutPoint, Txid};
 use parking_lot::Mutex;
 use tss_wallet::store::Batch;
 use tss_wallet::{Family, WalletDb};
 
 use crate::error::state::StateError;
-use crate::schema::keys::{PAYMENT_ORDER_PREFIX, PAYMENT_PREFIX};
+use crate::schema::keys::{EARLIER_ATTEMPT_PREFIX, PAYMENT_ORDER_PREFIX, PAYMENT_PREFIX};
 use crate::schema::records::PaymentRecord;
 use crate::schema::rows;
 use crate::share::enforcer::PolicyEnforcer;
@@ -50,6 +51,16 @@ impl PaymentRecords {
         Ok(known.map(|known| PaymentClaim { txid: known.txid, inputs: known.inputs }))
     }
 
+    /// Every transaction signed under the key with this digest, the last one first. Any one of them may confirm.
+    pub fn attempts(&self, name: &[u8; 32]) -> Result<Vec<PaymentClaim>, StateError> {
+        let Some(last) = self.payment_by_digest(name)? else { return Ok(Vec::new()) };
+        let rows = self.db.rows_with_prefix(Family::Claims, &[EARLIER_ATTEMPT_PREFIX, name].concat())?;
+        let earlier = rows.iter().filter_map(|(key, _)| key.last_chunk().copied().map(Txid::from_byte_array));
+
+        let txids = [last.txid].into_iter().chain(earlier.filter(|txid| *txid != last.txid));
+        Ok(txids.map(|txid| PaymentClaim { txid, inputs: last.inputs.clone() }).collect())
+    }
+
     /// The latest `count` payments signed under an idempotency key, newest first.
     pub(crate) fn latest_payments(&self, count: usize) -> Result<Vec<GossipedPayment>, StateError> {
         let latest = self.db.last_rows_with_prefix(Family::Claims, PAYMENT_ORDER_PREFIX, count)?;
@@ -72,6 +83,7 @@ impl PaymentRecords {
     pub fn remember_payment(&self, name: &str, txid: Txid, inputs: &[OutPoint]) -> Result<bool, StateError> {
         let _one_at_a_time = self.payments.lock();
         let key = payment_key(&idempotency::digest(name));
+        let mut batch = Batch::new();
         let mut common = inputs.to_vec();
         if let Some(known) = self.payment(name)? {
             if known.txid == txid {
@@ -81,8 +93,9 @@ impl PaymentRecords {
             if common.is_empty() {
                 return Ok(false);
             }
+            let earlier = [EARLIER_ATTEMPT_PREFIX, &idempotency::digest(name), known.txid.as_byte_array()].concat();
+            batch.put(Family::Claims, earlier, Vec::new());
         }
-        let mut batch = Batch::new();
         let first_input = common.first().copied();
         if let Some(input) = first_input {
             // This write increments the signing counter, so each payment gets its own position.

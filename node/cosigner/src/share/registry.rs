@@ -21,12 +21,23 @@ pub struct Shares {
     unopened: Mutex<BTreeSet<String>>,
     /// Wallets that have not been loaded since they became active here.
     unloaded: Mutex<Vec<WalletId>>,
+    /// The names of the wallets that each peer has with this member, and of which it has no share.
+    reported_lost: Mutex<BTreeMap<MemberId, Vec<String>>>,
     pub(crate) closed: ClosedShares,
     /// Held from the check of an idempotency key in related wallets until its payment is recorded.
     pub(crate) recording_key: Mutex<()>,
 }
 
 impl Shares {
+    pub(crate) fn note_reported_lost(&self, reporter: MemberId, names: Vec<String>) {
+        self.reported_lost.lock().insert(reporter, names);
+    }
+
+    /// Whether a peer counts this member in a wallet of this name, of which it has no share.
+    pub fn is_reported_lost(&self, name: &str) -> bool {
+        self.by_name(name).is_none() && self.reported_lost.lock().values().flatten().any(|lost| lost == name)
+    }
+
     pub fn get(&self, wallet: &WalletId) -> Option<Arc<EpochState>> {
         self.share_states.lock().get(wallet).cloned()
     }

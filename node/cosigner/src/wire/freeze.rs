@@ -28,7 +28,7 @@ impl Freeze {
         Self { signature: Blob(author.sign(&unsigned.statement(wallet)).to_vec()), ..unsigned }
     }
 
-    pub(crate) fn is_valid(&self, wallet: &WalletId, author: &MemberId) -> bool {
+    pub fn is_valid(&self, wallet: &WalletId, author: &MemberId) -> bool {
         self.reason.chars().count() <= MAX_TEXT_CHARS
             && <&[u8; SIGNATURE_BYTES]>::try_from(self.signature.0.as_slice())
                 .is_ok_and(|signature| verify(author, &self.statement(wallet), signature).is_ok())

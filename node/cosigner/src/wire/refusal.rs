@@ -74,7 +74,7 @@ pub enum Refusal {
     Unsettled(u32, String),
     #[error("the request marks output {0} as change, but it is not this wallet's change")]
     NotChange(u32),
-    #[error("its mempool would not take the transaction: {}; set test_acceptance to false to skip this test", escape_controls(.0))]
+    #[error("its mempool would not take the transaction: {}; {}", escape_controls(.0), mempool_advice(.0))]
     Mempool(String),
     #[error("{}", escape_controls(&.0.to_string()))]
     Policy(Denial),
@@ -176,6 +176,15 @@ impl Refusal {
 /// A member's peer id, by which operators identify it.
 pub fn peer_name(member: &MemberId) -> String {
     peer_id_of(member.0).to_string()
+}
+
+/// `reason` is Bitcoin Core's.
+fn mempool_advice(reason: &str) -> &'static str {
+    if reason.starts_with("insufficient fee") {
+        "that mempool holds an earlier payment from the same coin, so give a higher fee_rate"
+    } else {
+        "set test_acceptance to false to skip this test"
+    }
 }
 
 #[cfg(test)]

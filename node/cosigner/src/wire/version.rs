@@ -36,6 +36,8 @@ pub enum Feature {
     Proofs = 9,
     /// The member keeps logs of settings beyond the 128 MiB of 0.4.0, and follows their compaction.
     LargeLogs = 10,
+    /// The member obeys the freeze of a successor, and lacks the faults of 0.5.0 with abandonments, aborts and locks.
+    InheritedFreezes = 11,
 }
 
 impl Feature {
@@ -56,7 +58,8 @@ pub const CAPABILITIES: Capabilities = Capabilities {
         | Feature::Fallback.mask()
         | Feature::Guarantees.mask()
         | Feature::Proofs.mask()
-        | Feature::LargeLogs.mask(),
+        | Feature::LargeLogs.mask()
+        | Feature::InheritedFreezes.mask(),
 };
 
 /// What this member and one peer both speak.

@@ -64,6 +64,14 @@ impl Report for UnpaidAddresses {
     const SUBJECT: &'static [u8] = b"unpaid-addresses";
 }
 
+/// The author has lost recent changes, and asks its operator about every request until the policy is confirmed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AsksAboutEverything;
+
+impl Report for AsksAboutEverything {
+    const SUBJECT: &'static [u8] = b"policy-unconfirmed";
+}
+
 /// The author's operator has retired the wallet.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RetiredFor {

@@ -94,6 +94,11 @@ pub(super) fn decide(evidence: &Evidence<'_>, tx: &Transaction, initiator: Initi
     }
 }
 
+/// Whether any member has abandoned a transaction, also if this node's mempool still holds it.
+pub(crate) fn is_abandoned(wallet: &Wallet, record: &TxRecord) -> bool {
+    record.is_abandoned() || (!record.is_confirmed() && wallet.is_withdrawn(&record.txid))
+}
+
 /// How one of the ledger's transactions was withdrawn. `None` if it stands, is confirmed or is unknown.
 pub(crate) fn withdrawal(wallet: &Wallet, txid: Txid) -> Option<Withdrawal> {
     let record = wallet.ledger().get(&txid).filter(|record| !record.is_confirmed())?;
@@ -158,7 +163,7 @@ fn recorded_withdrawal(wallet: &Wallet, txid: Txid, tx: &Transaction) -> Option<
         return Some(Withdrawal::Replaced { by });
     }
     let record = wallet.ledger().get(&txid)?;
-    if record.is_abandoned() || wallet.is_withdrawn(&txid) {
+    if is_abandoned(wallet, record) {
         return Some(Withdrawal::Abandoned);
     }
     let replacement = spenders(wallet, tx).find(|rival| is_unmarked_replacement(wallet, record, rival))?;

@@ -191,8 +191,14 @@ impl Members {
         let (name, is_online) = (peer_name(member), quorum.core().is_member_online(member));
         let step = if is_online {
             format!("Ask the operator of {name} to check that node, which names the next step.")
+        } else if usize::from(share_state.threshold()) == share_state.members().len() {
+            format!(
+                "Start {name}. If its disk is lost, restore its backup: every member must sign, so none can be replaced."
+            )
         } else {
-            format!("Start {name}. If its disk is lost, recover it on a new machine.")
+            format!(
+                "Start {name}. If its disk is lost, recover it on a new machine. If it runs, its node names the next step."
+            )
         };
         let refusal = self.refusals.get(member).cloned();
         let unready = if share_state.suspended().contains(member) {
@@ -200,6 +206,10 @@ impl Members {
         } else if let Some(epoch) = share_state.removed().get(member) {
             let step = "Repair this member's share. Run readmitcosigner only if that epoch's shares are lost for good.";
             Unready::new(MemberState::NoShare, format!("epoch {epoch} has removed it")).advise(step, &[])
+        } else if !is_online && matches!(quorum, Quorum::Network(own) if !own.membership().cosigners.contains(member)) {
+            let step = format!("Ask the operator of {name} for its setup code, and add that here with addcosigner.");
+            let unready = Unready::new(MemberState::Offline, "it is offline, because this node lacks its setup code");
+            unready.lacking(Requirement::Present).advise(&step, &["addcosigner", "<code>"])
         } else if is_online && refusal.as_ref().is_some_and(|refusal| refusal.state == MemberState::Ahead) {
             refusal?
         } else if self.without_share.contains(member) {

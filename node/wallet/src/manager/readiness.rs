@@ -20,12 +20,13 @@ pub(super) fn obstacle(options: &WalletOptions, registry: &Registry, cosigner: O
     of_loaded
         .or_else(|| damaged_share(cosigner?))
         .or_else(|| unopened(options, registry, cosigner))
-        .or_else(|| all_missing(options, cosigner?).filter(|_| loaded.is_empty()))
+        .or_else(|| missing(options, cosigner?, loaded.is_empty()))
 }
 
-/// A member whose wallet volume is empty. One missing wallet beside others may be an outdated entry of the list.
-fn all_missing(options: &WalletOptions, cosigner: &Cosigner) -> Option<String> {
-    let name = options.missing.first().filter(|_| cosigner.states().is_empty())?;
+/// One missing wallet beside others may be an outdated entry of the list, so it counts only if a peer still has it.
+fn missing(options: &WalletOptions, cosigner: &Cosigner, is_none_loaded: bool) -> Option<String> {
+    let is_volume_empty = is_none_loaded && cosigner.states().is_empty();
+    let name = options.missing.iter().find(|name| is_volume_empty || cosigner.shares().is_reported_lost(name))?;
     Some(format!("wallet \"{name}\": its files are missing. Mount the wallet volume, or recover the share"))
 }
 

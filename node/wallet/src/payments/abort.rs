@@ -10,9 +10,10 @@ use crate::payments::entry::Entry;
 use crate::payments::stored::StoredPayment;
 use crate::payments::table::PaymentTable;
 use crate::quorum::Keys;
+use crate::signer::Signer;
 
 /// Aborts the session, payment or request with this id. Returns false if nothing matches.
-pub(crate) fn abort(table: &PaymentTable, keys: &Keys, id: SessionId) -> Result<bool, DatabaseError> {
+pub(crate) fn abort(table: &PaymentTable, signer: &Signer, keys: &Keys, id: SessionId) -> Result<bool, DatabaseError> {
     let cosigner = keys.quorum.core();
     let sessions =
         || cosigner.sessions().into_iter().filter(|session| session.wallet == Some(keys.share_state.wallet()));
@@ -31,10 +32,16 @@ pub(crate) fn abort(table: &PaymentTable, keys: &Keys, id: SessionId) -> Result<
         table.edit(entry.payment.id, |payment| payment.state.apply(Event::End(Ending::Aborted))).map(drop)
     };
     let stored = payments.iter().try_for_each(end);
-    let is_meant =
-        |session: &SessionInfo| session.id == id || payments.iter().any(|entry| belongs(session, &entry.payment));
+    // A session that is just ending would miss its stop, so the call itself is marked.
+    let of_calls = signer.abort_call(id);
+
+    let is_meant = |session: &SessionInfo| {
+        session.id == id
+            || of_calls.contains(&session.id)
+            || payments.iter().any(|entry| belongs(session, &entry.payment))
+    };
     let stopped = sessions().filter(is_meant).filter(|session| cosigner.abort_session(&session.id)).count();
-    let is_aborted = stopped > 0 || !payments.is_empty();
+    let is_aborted = stopped > 0 || !payments.is_empty() || !of_calls.is_empty();
     if is_aborted {
         tracing::warn!(wallet = keys.share_state.name(), session = %id, "ended by the operator");
     }

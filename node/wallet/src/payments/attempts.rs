@@ -23,6 +23,7 @@ use crate::broadcast::gate::withdrawal;
 use crate::chain_view::ChainView;
 use crate::failure::Failure;
 use crate::ledger::SharedLedger;
+use crate::payments::abandoned;
 use crate::payments::error::{PaymentError, WaitError};
 use crate::payments::replaceable::ensure_replaceable;
 use crate::payments::stored::Unsigned;
@@ -279,7 +280,7 @@ impl Attempts<'_> {
         let wallet = self.ledger.lock();
         let is_rival = |record: &TxRecord| {
             let is_replaced = Some(record.txid) == self.unsigned.replaces || replaces.contains(&record.txid);
-            record.is_live() && (!is_replaced || record.is_confirmed())
+            abandoned::stands(&wallet, record) && (!is_replaced || record.is_confirmed())
         };
         self.unsigned
             .inputs()

@@ -130,8 +130,10 @@ impl FeeBumper<'_> {
         }
         let _reservation = self.reserve_outputs(request.txid, &original)?;
         // The replacement deliberately spends the original's inputs.
-        let paid =
-            self.payer.pay(self.payment, &params, &[], &original.note, Terms::default(), Purpose::Replacement).await?;
+        let paid = self
+            .payer
+            .pay(self.payment, &params, &Default::default(), &original.note, Terms::default(), Purpose::Replacement)
+            .await?;
         let replacement = paid.tx.compute_txid();
         Ok(Bumped {
             replacement: Replacement::Sent(replacement),

@@ -1,5 +1,6 @@
 //! Follows a signed payment through its replacements, to the version that counts now.
 
+use bitcoin::Txid;
 use bitcoin::hashes::Hash;
 use bitcoin::{OutPoint, Script, Transaction};
 use keyless_cosigner::wire::facts::Topic;
@@ -8,7 +9,7 @@ use tss_wallet::invoice::{Invoice, Likeness};
 use tss_wallet::wallet::Wallet;
 use tss_wallet::wallet::record::TxRecord;
 
-use crate::broadcast::gate::{fee, withdrawal};
+use crate::broadcast::gate::{Withdrawal, fee, is_abandoned, withdrawal};
 use crate::payments::evidence::Fate;
 use crate::payments::versions;
 use crate::quorum::{Keys, Quorum};
@@ -50,9 +51,9 @@ pub(crate) fn fate(wallet: &Wallet, keys: &Keys, signed: &TxRecord, call: &Invoi
     let Some(current) = version(wallet, keys, signed) else {
         let all = all_versions(wallet, keys, signed);
         let open = all.iter().filter(|version| !version.is_block_conflicted());
-        let Some(&by) = open.flat_map(|version| &version.mempool_conflicts).next() else { return Fate::Lost };
+        let Some(&by) = open.flat_map(|version| rivals(wallet, version)).next() else { return Fate::Lost };
         let rival = wallet.ledger().get(&by).map(|rival| invoice_of(wallet, &rival.tx)).unwrap_or_default();
-        return Fate::Displaced { by, rival, is_abandoned: all.iter().any(|version| version.is_abandoned()) };
+        return Fate::Displaced { by, rival, is_abandoned: all.iter().any(|version| is_abandoned(wallet, version)) };
     };
     if current.txid == signed.txid {
         return Fate::Current { txid: current.txid, changed: None };
@@ -74,11 +75,26 @@ pub(crate) fn version<'a>(wallet: &'a Wallet, keys: &Keys, signed: &'a TxRecord)
     let is_cancellation = |version: &&TxRecord| {
         version.txid != signed.txid && version.tx.output.iter().all(|output| wallet.is_change(&output.script_pubkey))
     };
-    let stands = |version: &&TxRecord| !version.is_mempool_conflicted() && withdrawal(wallet, version.txid).is_none();
+    let stands =
+        |version: &&TxRecord| rivals(wallet, version).next().is_none() && withdrawal(wallet, version.txid).is_none();
     possible()
-        .find(|version| version.is_confirmed() || version.in_mempool())
+        .find(|version| version.is_confirmed() || (version.in_mempool() && abandoned_source(wallet, version).is_none()))
         .or_else(|| possible().max_by_key(|version| version.order).filter(is_cancellation))
         .or_else(|| possible().find(stands))
+}
+
+/// The transactions in the mempool that have taken a coin of this one. Nobody resends an abandoned one, so it is no rival.
+fn rivals<'a>(wallet: &'a Wallet, record: &'a TxRecord) -> impl Iterator<Item = &'a Txid> {
+    record.mempool_conflicts.iter().filter(|rival| !wallet.is_withdrawn(rival))
+}
+
+/// The transaction itself if it is abandoned, or else an abandoned one from which it spends.
+pub(crate) fn abandoned_source(wallet: &Wallet, record: &TxRecord) -> Option<Txid> {
+    let source = match withdrawal(wallet, record.txid)? {
+        Withdrawal::Descends { from } => wallet.ledger().get(&from)?,
+        _ => record,
+    };
+    is_abandoned(wallet, source).then_some(source.txid)
 }
 
 fn all_versions<'a>(wallet: &'a Wallet, keys: &Keys, signed: &'a TxRecord) -> Vec<&'a TxRecord> {

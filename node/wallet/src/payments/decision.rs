@@ -152,6 +152,11 @@ impl Rules<'_> {
         sources.any(|source| matches!(source, Evidence::Unfinished { attempt: Attempt::OwnUnderKey, .. }))
     }
 
+    /// Whether the ledger has a transaction that pays this call. One liar must not block a key by naming just any coin.
+    fn has_signed_payment(&self) -> bool {
+        self.has_begun() || self.history.repeated().any(|entry| matches!(entry.source, Evidence::Signed { .. }))
+    }
+
     fn pay(&self) -> Decision {
         let mut must_spend = Vec::new();
         for entry in self.history.entries() {
@@ -166,11 +171,18 @@ impl Rules<'_> {
                 (Attempt::OwnUnderKey, CoinState::SpentInMempool(by)) => {
                     return Decision::Refuse(SendError::CoinSpentInMempool { key: self.key.to_owned(), by });
                 }
+                (Attempt::OwnUnderKey | Attempt::Reported, CoinState::OfAbandoned(parent))
+                    if self.has_signed_payment() =>
+                {
+                    return Decision::Refuse(SendError::ParentAbandoned { key: self.key.to_owned(), parent });
+                }
                 (Attempt::OwnUnderKey, _) | (Attempt::Reported, CoinState::Selectable) => must_spend.push(best),
-                (Attempt::FailedCall, CoinState::Selectable | CoinState::Reserved) if !is_settled => {
+                (Attempt::FailedCall | Attempt::Abandoned, CoinState::Selectable | CoinState::Reserved)
+                    if !is_settled =>
+                {
                     must_spend.push(best)
                 }
-                (Attempt::Reported | Attempt::FailedCall, _) => {}
+                (Attempt::Reported | Attempt::FailedCall | Attempt::Abandoned, _) => {}
             }
         }
         Decision::Pay { must_spend }

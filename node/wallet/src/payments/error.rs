@@ -150,6 +150,12 @@ pub enum SendError {
     )]
     CoinSpentInMempool { key: String, by: Txid },
     #[error(
+        "Error: the payment of idempotency_key \"{key}\" spends from the abandoned transaction {parent}, so nobody resends it, \
+         but both can still confirm. Send {parent} again with sendrawtransaction and repeat this call. Or pay with another \
+         key, once a block has spent a coin of {parent} otherwise"
+    )]
+    ParentAbandoned { key: String, parent: Txid },
+    #[error(
         "Error: the payment of idempotency_key \"{key}\" was cancelled by {by}. To pay again, check that the cancellation \
          is confirmed, and use another key"
     )]

@@ -82,6 +82,8 @@ pub(crate) enum Attempt {
     Reported,
     /// This member's failed call without a key, which other members may complete.
     FailedCall,
+    /// An abandoned payment that the call repeats or corrects.
+    Abandoned,
 }
 
 /// From the best coin to spend to the worst.
@@ -93,6 +95,8 @@ pub(crate) enum CoinState {
     Reserved,
     /// It is locked, unsafe or unknown.
     Unavailable,
+    /// It exists only if this abandoned transaction confirms.
+    OfAbandoned(Txid),
     /// A transaction outside the mempool spends it, and can still confirm.
     Spent,
     SpentInMempool(Txid),

@@ -9,7 +9,6 @@ use keyless_cosigner::env::{Instant, entropy};
 use keyless_rpc::wallet::backend::SpendRequest;
 use parking_lot::Mutex;
 use rand::seq::SliceRandom;
-use tss_wallet::invoice::Invoice;
 use tss_wallet::wallet::Wallet;
 use tss_wallet::wallet::addresses::AddressError;
 use tss_wallet::wallet::locks::AlreadyClaimed;
@@ -28,8 +27,6 @@ use crate::ledger::SharedLedger;
 use crate::options::WalletOptions;
 use crate::payments::mempool::NodeMempool;
 use crate::payments::readiness::Readiness;
-use crate::payments::replaced;
-use crate::quorum::QuorumAccess;
 
 /// How long after a collision with another member's payment this member prefers its own part of the coins.
 const CONTENTION_TTL: Duration = Duration::from_secs(60);
@@ -78,7 +75,6 @@ impl FundingError {
 /// Turns spend requests into the parameters of coin selection, and supplies change addresses.
 pub(crate) struct Funder {
     ledger: Arc<SharedLedger>,
-    quorum: Arc<QuorumAccess>,
     pool: Arc<AddressPool>,
     chain: Arc<dyn ChainView>,
     options: Arc<WalletOptions>,
@@ -90,14 +86,13 @@ pub(crate) struct Funder {
 impl Funder {
     pub(crate) fn new(
         ledger: Arc<SharedLedger>,
-        quorum: Arc<QuorumAccess>,
         pool: Arc<AddressPool>,
         chain: Arc<dyn ChainView>,
         options: Arc<WalletOptions>,
         readiness: Readiness,
     ) -> Self {
         let fixed_rate = FixedRate::new(&options);
-        Self { ledger, quorum, pool, chain, options, readiness, fixed_rate, last_collision: Mutex::default() }
+        Self { ledger, pool, chain, options, readiness, fixed_rate, last_collision: Mutex::default() }
     }
 
     /// Records that another member was spending a selected coin.
@@ -140,17 +135,7 @@ impl Funder {
                 prevout: self.chain.output(&input.outpoint),
             })
             .collect();
-        let repeated = if inputs.is_empty()
-            && required.is_empty()
-            && request.add_inputs
-            && let Some((_, share)) = self.quorum.member()
-        {
-            let rows = Vec::from_iter(recipients.iter().map(|to| (to.script.clone(), to.amount, to.subtract_fee)));
-            replaced::to_pay_again_from(&self.ledger.lock(), &share, &Invoice::requested(&rows))
-        } else {
-            Vec::new()
-        };
-        for outpoint in required.iter().chain(&repeated) {
+        for outpoint in required {
             if !inputs.iter().any(|input| input.outpoint == *outpoint) {
                 inputs.push(PresetInput { outpoint: *outpoint, sequence: None, weight: None, prevout: None });
             }

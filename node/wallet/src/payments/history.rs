@@ -1,6 +1,6 @@
 //! Gathers a call's history from this member's records, the other members' answers and the related wallets. It decides nothing.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::BTreeSet;
 
 use bitcoin::{Amount, OutPoint, Script, Transaction, Txid};
 use keyless_cosigner::protocol::idempotency::KeyLease;
@@ -19,10 +19,10 @@ use crate::broadcast::gate::fee;
 use crate::chain_sync::ChainSync;
 use crate::database::DatabaseError;
 use crate::payments::entry::Entry;
-use crate::payments::evidence::{Attempt, CoinState, Evidence, Fate, History, Support, Witness};
+use crate::payments::evidence::{Attempt, Evidence, Fate, History, Support, Witness};
 use crate::payments::payer::Payer;
 use crate::payments::stored::Call;
-use crate::payments::{current, versions};
+use crate::payments::{abandoned, current, versions};
 use crate::quorum::{Keys, Quorum};
 
 /// The wallet drops change that is not worth its output and its input at the discard rate. No usual type needs more for the two.
@@ -77,7 +77,7 @@ impl Sources<'_> {
     /// What this member has signed under a key and still sees standing. That needs no lease.
     pub fn own_payment(&self, key: &str) -> Result<History, DatabaseError> {
         let mut history = History::new(self.call.invoice());
-        if let Some(claim) = self.keys.share_state.payments().payment(key)? {
+        for claim in self.keys.share_state.payments().attempts(&digest(key))? {
             let wallet = self.payer.ledger.lock();
             let stands = |signed: &&TxRecord| current::version(&wallet, self.keys, signed).is_some();
             self.add_signed(&mut history, &wallet, current::claimed(&wallet, &claim).filter(stands), &Witness::Own);
@@ -87,8 +87,8 @@ impl Sources<'_> {
 
     /// The transactions under a leased key, in this wallet's ledger, by the word of the most trusted witness first.
     pub async fn payments_under(&self, key: &str, lease: &KeyLease<'_>) -> Result<History, DatabaseError> {
-        let own = self.keys.share_state.payments().payment(key)?;
-        let mut claims = Vec::from_iter(own.map(|claim| (claim, Witness::Own)));
+        let own = self.keys.share_state.payments().attempts(&digest(key))?;
+        let mut claims = Vec::from_iter(own.into_iter().map(|claim| (claim, Witness::Own)));
         for claim in lease.claims().values() {
             if claims.iter().all(|(known, _)| known != claim) {
                 claims.push((claim.clone(), self.witness_of(claim, lease)?));
@@ -240,34 +240,14 @@ impl Sources<'_> {
         Ok(())
     }
 
-    fn add_attempts(&self, history: &mut History, attempts: Vec<(Attempt, Vec<OutPoint>)>) {
+    /// Also adds the abandoned payments that the call repeats.
+    fn add_attempts(&self, history: &mut History, mut attempts: Vec<(Attempt, Vec<OutPoint>)>) {
+        attempts.extend(abandoned::attempts(&self.payer.ledger.lock(), history.invoice()));
         if attempts.is_empty() {
             return;
         }
         // An invalid request is reported when the payment is attempted.
         let Ok((params, _)) = self.payer.funder.spend_params(self.request, &[]) else { return };
-        let wallet = self.payer.ledger.lock();
-        let selectable = wallet.unspent(&params.coin_filter()).into_iter().map(|coin| coin.outpoint).collect();
-        for (attempt, coins) in attempts {
-            let coins = coins.into_iter().map(|coin| (coin, coin_state(&wallet, &selectable, coin))).collect();
-            history.add_without_rows(Evidence::Unfinished { attempt, coins });
-        }
-    }
-}
-
-fn coin_state(wallet: &Wallet, selectable: &HashSet<OutPoint>, coin: OutPoint) -> CoinState {
-    let ledger = wallet.ledger();
-    if selectable.contains(&coin) {
-        CoinState::Selectable
-    } else if versions::is_gone(ledger, coin) {
-        CoinState::Gone
-    } else if let Some(spender) = ledger.spenders(coin).find(|spender| spender.in_mempool()) {
-        CoinState::SpentInMempool(spender.txid)
-    } else if ledger.is_spent(coin) {
-        CoinState::Spent
-    } else if wallet.locks().is_claimed(coin) {
-        CoinState::Reserved
-    } else {
-        CoinState::Unavailable
+        abandoned::add_attempts(history, &self.payer.ledger.lock(), &params, attempts);
     }
 }

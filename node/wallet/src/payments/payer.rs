@@ -18,9 +18,11 @@ use keyless_cosigner::schema::approval::{OPEN_SECONDS, OPEN_SECONDS_UNATTENDED};
 use keyless_cosigner::session::table::SessionInfo;
 use keyless_cosigner::session::table::SessionStep;
 use keyless_cosigner::wire::CoinChoice;
+use keyless_cosigner::wire::refusal::Refusal;
 use keyless_rpc::wallet::backend::{Funded, SendNote, Sent, SpendRequest};
 use rand::Rng;
 use tss_wallet::wallet::ClaimError;
+use tss_wallet::wallet::Wallet;
 use tss_wallet::wallet::feed::SendNote as LedgerNote;
 use tss_wallet::wallet::locks::ClaimId;
 use tss_wallet::wallet::signing::{SighashChoice, SigningItem, apply_signatures};
@@ -35,6 +37,7 @@ use crate::ledger::SharedLedger;
 use crate::limits;
 use crate::lineage::Lineage;
 use crate::options::WalletOptions;
+use crate::payments::abandoned::{self, Relation};
 use crate::payments::attempts::Attempts;
 use crate::payments::coin_wait::CoinWait;
 use crate::payments::error::{PaymentError, Purpose};
@@ -48,6 +51,7 @@ use crate::payments::table::{Active, PaymentTable};
 use crate::payments::versions::version_of;
 use crate::quorum::QuorumAccess;
 use crate::signer::Signer;
+use crate::signer::SigningError;
 
 /// Maximum number of times a payment repeats coin selection because other co-signers are spending the selected coins.
 const MAX_SELECTIONS: u32 = 8;
@@ -65,6 +69,14 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 pub(crate) struct Paid {
     pub tx: Transaction,
     pub fee: Amount,
+}
+
+/// What a call's earlier attempts ask of coin selection.
+#[derive(Default)]
+pub(crate) struct CoinWishes {
+    must_spend: Vec<OutPoint>,
+    /// Taken only if the other coins do not suffice.
+    avoided: Vec<OutPoint>,
 }
 
 /// Carries out one wallet's payments.
@@ -122,7 +134,10 @@ impl Payer {
         let (params, _) = self.funder.spend_params(request, &[]).map_err(unfunded)?;
         let draft_and_lock = || {
             let preferences = self.preferences(&params);
+            let can_sign = self.quorum.keys().is_some();
             let mut wallet = self.ledger.lock();
+            let must_spend = if can_sign { abandoned::for_draft(&wallet, &params) } else { Vec::new() };
+            let params = spending(&wallet, &params, &must_spend);
             let draft = draft(&mut wallet, &params, &preferences)?;
             if request.lock_unspents {
                 for outpoint in draft.outpoints() {
@@ -151,13 +166,37 @@ impl Payer {
             preferences.avoided = held_by_others(&self.ledger, &keys, self.chain.now()).0;
             preferences.avoided.extend(self.signer.coins_being_signed());
             preferences.avoided.extend(kept_for_retries(&self.ledger, &keys, &self.table));
-            preferences.avoided.extend(replaced::outputs_of_abandoned(&self.ledger.lock()));
+            preferences.avoided.extend(abandoned::outputs(&self.ledger.lock()));
             if keys.share_state.enforcer().asks_before_redirecting() {
-                preferences.avoided.extend(replaced::abandoned_for_others(&self.ledger.lock(), params));
+                preferences.avoided.extend(self.abandoned_coins(params, Relation::Unrelated));
             }
             preferences.max_extra_ecdsa_inputs = Some(self.options.max_extra_ecdsa_inputs);
         }
         preferences
+    }
+
+    fn abandoned_coins(&self, params: &SpendParams, relation: Relation) -> Vec<OutPoint> {
+        abandoned::coins(&self.ledger.lock(), &abandoned::requested(params), relation).concat()
+    }
+
+    /// The coins to avoid if a member's mempool has refused a draft that took them from an abandoned payment without need.
+    fn needless_conflicts(
+        &self,
+        payment: &Active,
+        params: &SpendParams,
+        error: &PaymentError,
+    ) -> Option<Vec<OutPoint>> {
+        let PaymentError::Signing(SigningError::Quorum(refused)) = error else { return None };
+        let is_by_mempool = refused.refusals().iter().any(|refusal| matches!(refusal, Refusal::Mempool(_)));
+        if !is_by_mempool || error.may_still_complete() || payment.state().ending().is_some() {
+            return None;
+        }
+
+        let coins = [Relation::SharesAddress, Relation::Unrelated]
+            .map(|relation| self.abandoned_coins(params, relation))
+            .concat();
+        let has_taken = payment.read(|payment| payment.inputs.iter().any(|coin| coins.contains(coin)))?;
+        has_taken.then_some(coins)
     }
 
     /// Makes a payment that conflicts with earlier attempts by spending these coins.
@@ -234,7 +273,7 @@ impl Payer {
         let replaces = &replaced::by_naming(&self.ledger.lock(), &Vec::from_iter(named));
         let is_taken =
             |coin: &OutPoint| self.ledger.spender(coin).is_some_and(|by| !replaces.contains(&by.compute_txid()));
-        let mut params = Cow::Borrowed(params);
+        let mut wishes = CoinWishes { must_spend: must_spend.to_vec(), avoided: Vec::new() };
         let mut selections = 0;
         self.with_free_coins(&wait, async || {
             let contested = CoinReservation::new(&self.ledger);
@@ -245,7 +284,13 @@ impl Payer {
                 let last_draw = selections >= MAX_SELECTIONS;
                 let coins = CoinChoice::Wallet;
                 let terms = Terms { idempotency_key, coins, replaces, last_draw, approval_seconds, ..Terms::default() };
-                let result = self.pay(payment, &params, must_spend, ledger_note, terms, Purpose::Send).await;
+                let result = self.pay(payment, params, &wishes, ledger_note, terms, Purpose::Send).await;
+                if let Some(error) = result.as_ref().err().filter(|_| wishes.avoided.is_empty())
+                    && let Some(coins) = self.needless_conflicts(payment, params, error)
+                {
+                    wishes.avoided = coins;
+                    continue;
+                }
                 payment.set_lacks_coins(result.as_ref().is_err_and(PaymentError::lacks_free_coins));
                 let coin = result.as_ref().err().and_then(PaymentError::contested_coin);
                 if let Some(coin) = coin {
@@ -257,17 +302,12 @@ impl Payer {
                     // No other coins are left. Keeping the contested ones holds back this member's other payments too.
                     sleep(self.pause_for_last_coin(took, coin)).await;
                 }
-                if let Some(coin) = coin.filter(|coin| !is_preset(&params, coin))
-                    && replaced::must_keep(&self.ledger.lock(), coin, &payment.call.invoice())
-                {
-                    params.to_mut().inputs.push(preset(coin));
-                }
                 match coin {
                     // The coin is a required input and has been spent meanwhile.
-                    Some(coin) if is_preset(&params, &coin) && is_taken(&coin) => return result,
+                    Some(coin) if is_preset(params, &coin) && is_taken(&coin) => return result,
                     Some(coin) if selections < MAX_SELECTIONS => {
                         selections += 1;
-                        if is_preset(&params, &coin) || must_spend.contains(&coin) {
+                        if is_preset(params, &coin) || must_spend.contains(&coin) {
                             sleep(jitter(RETRY_DELAY) + backoff(began.elapsed())).await;
                         } else if let Err(error) = self.ledger.lock().claim(&[coin], contested.id) {
                             let wallet = self.ledger.name();
@@ -294,7 +334,7 @@ impl Payer {
         &self,
         payment: &Active,
         params: &SpendParams,
-        must_spend: &[OutPoint],
+        wishes: &CoinWishes,
         note: &LedgerNote,
         terms: Terms<'_>,
         purpose: Purpose,
@@ -306,7 +346,7 @@ impl Payer {
         let reservation = CoinReservation::new(&self.ledger);
         let drafted = self
             .funder
-            .with_change(params, || self.draft_and_reserve(params, must_spend, reservation.id, note.replaces))
+            .with_change(params, || self.draft_and_reserve(params, wishes, reservation.id, note.replaces))
             .await;
         let (draft, items) = drafted.map_err(|error| PaymentError::funding(purpose, error))?;
         payment.set_lacks_coins(false);
@@ -340,19 +380,15 @@ impl Payer {
     fn draft_and_reserve(
         &self,
         params: &SpendParams,
-        must_spend: &[OutPoint],
+        wishes: &CoinWishes,
         reservation: ClaimId,
         replaces: Option<Txid>,
     ) -> Result<(Draft, Option<Vec<SigningItem>>), FundingError> {
         let mut preferences = self.preferences(params);
         preferences.part = self.preferred_coins();
+        preferences.avoided.extend(&wishes.avoided);
         let mut wallet = self.ledger.lock();
-        let mut params = Cow::Borrowed(params);
-        for &outpoint in must_spend {
-            if !is_preset(&params, &outpoint) && !wallet.ledger().is_spent(outpoint) {
-                params.to_mut().inputs.push(preset(outpoint));
-            }
-        }
+        let params = spending(&wallet, params, &wishes.must_spend);
         // This member syncs its decision before it releases a partial signature, which covers the change address and the claim.
         let draft = wallet.without_sync(|wallet| draft(wallet, &params, &preferences))?;
         let items = wallet.signing_items(&draft.tx, SighashChoice::DEFAULT);
@@ -389,8 +425,12 @@ impl Payer {
         let inputs: Vec<OutPoint> = tx.input.iter().map(|input| input.previous_output).collect();
         let (coins, items) = {
             let mut wallet = self.ledger.lock();
-            let is_spent =
-                |coin| wallet.ledger().spenders(coin).any(|by| by.is_live() && Some(by.txid) != note.replaces);
+            let is_spent = |coin| {
+                wallet
+                    .ledger()
+                    .spenders(coin)
+                    .any(|by| abandoned::stands(&wallet, by) && Some(by.txid) != note.replaces)
+            };
             if let Some(coin) = inputs.iter().find(|coin| is_spent(**coin)) {
                 return Err(PaymentError::CoinSpent(*coin));
             }
@@ -484,6 +524,17 @@ impl Payer {
         self.broadcaster.broadcast(&tx);
         Ok(tx)
     }
+}
+
+/// The parameters with these coins as inputs, unless another payment has taken them.
+fn spending<'a>(wallet: &Wallet, params: &'a SpendParams, coins: &[OutPoint]) -> Cow<'a, SpendParams> {
+    let mut params = Cow::Borrowed(params);
+    for input in coins.iter().flat_map(|coin| abandoned::inputs_for(wallet, *coin)) {
+        if !is_preset(&params, &input) && (params.add_inputs || coins.contains(&input)) {
+            params.to_mut().inputs.push(preset(input));
+        }
+    }
+    params
 }
 
 const fn preset(outpoint: OutPoint) -> PresetInput {

@@ -38,6 +38,17 @@ pub(super) fn apply(step: &mut Step<'_>, txid: Txid) -> Result<()> {
     }
 }
 
+/// The ledger does not store the abandonment of a transaction that was in the mempool when the wallet closed.
+pub(super) fn follow_all(step: &mut Step<'_>) -> Result<()> {
+    let unconfirmed = step.wallet.ledger().unconfirmed().filter(|record| !record.is_abandoned());
+    for txid in Vec::from_iter(unconfirmed.map(|record| record.txid)) {
+        if state(step, txid)? == Abandonment::InForce {
+            follow(step, txid)?;
+        }
+    }
+    Ok(())
+}
+
 fn follow(step: &mut Step<'_>, txid: Txid) -> Result<()> {
     if step.wallet.follow_abandonment(txid)? {
         step.touched.insert(txid);

@@ -359,6 +359,7 @@ impl Code for SendError {
             | Self::OnlyGossiped { .. }
             | Self::Conflicted { .. }
             | Self::CoinSpentInMempool { .. }
+            | Self::ParentAbandoned { .. }
             | Self::Replaced { .. }
             | Self::PredecessorSilent { .. }
             | Self::CutOffAndCancelled { .. }

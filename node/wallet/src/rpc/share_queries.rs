@@ -7,6 +7,7 @@ use keyless_api::all_wallets::{
     RestoreShare, StorePlan, Suspend,
 };
 use keyless_cosigner::peer_name;
+use keyless_cosigner::protocol::requests::handover;
 use keyless_cosigner::schema::approval::Answer;
 use keyless_cosigner::share::changes::Goal;
 use keyless_rpc::error::{Reason, RpcError};
@@ -108,6 +109,15 @@ fn held_shares(manager: &WalletManager, former: Option<&str>) -> Vec<HeldShare> 
     shares.into_iter().map(|(keys, name)| held_share(manager, &keys, name, &peers)).collect()
 }
 
+fn shared_with_relatives(manager: &WalletManager, keys: &Keys) -> Vec<Vec<String>> {
+    let mut by_wallet = handover::holders(&keys.share_state);
+    for relative in manager.node.lineage.relatives(keys) {
+        by_wallet.insert(relative.share_state.wallet(), relative.share_state.members().to_vec());
+    }
+    let is_member = |member: &&MemberId| keys.share_state.index_of(member).is_some();
+    by_wallet.values().map(|members| members.iter().filter(is_member).map(peer_name).collect()).collect()
+}
+
 /// `peers` are those that may be former members.
 fn held_share(manager: &WalletManager, keys: &Keys, wallet: String, peers: &BTreeSet<MemberId>) -> HeldShare {
     let share_state = &keys.share_state;
@@ -116,6 +126,9 @@ fn held_share(manager: &WalletManager, keys: &Keys, wallet: String, peers: &BTre
         epoch: share_state.epoch().0.into(),
         fingerprint: share_state.public().fingerprint(),
         members: share_state.members().iter().map(peer_name).collect(),
+        threshold: share_state.threshold().into(),
+        suspendable: peers.iter().filter(|peer| share_state.is_suspendable(peer)).map(peer_name).collect(),
+        shared_with_relatives: shared_with_relatives(manager, keys),
         former_members: peers.iter().filter(has_left).map(peer_name).collect(),
         suspended: share_state.suspended().iter().map(peer_name).collect(),
         is_loaded: manager.loaded(&wallet).is_some(),

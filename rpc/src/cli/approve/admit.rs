@@ -10,8 +10,8 @@ use keyless_api::shares::Admission;
 
 use super::{Answer, answer, locked_wallets};
 use crate::cli::members::{Members, with_fingerprint};
-use crate::cli::node::{Node, POLL, decode};
-use crate::cli::terminal::{StatusLine, choose, confirm, say};
+use crate::cli::node::{Node, POLL, decode, say_warnings};
+use crate::cli::terminal::{StatusLine, choose_without_default, confirm, say};
 use crate::cli::{CliError, all_wallets, passphrase};
 use crate::json::Value;
 
@@ -54,7 +54,8 @@ fn leaver(node: &Node<'_>, members: &Members, newcomer: &SetupCode) -> Result<Op
     let mut places = Vec::from_iter(away.iter().map(place));
     places.push(("Nobody's: it is a further member.".to_owned(), None));
     places.extend(present.iter().map(place));
-    Ok(choose("Whose place does the new machine take?", &places)?.clone())
+    // The first entry may be a colleague who is only on holiday.
+    Ok(choose_without_default("Whose place does the new machine take?", &places)?.clone())
 }
 
 /// Says how to make the backup that a change of shares needs, unless the node makes it by itself.
@@ -74,10 +75,12 @@ fn say_line(members: &Members, line: &str) {
 
 /// Approves the replacement in all wallets, or in that of `-rpcwallet`.
 fn replace(node: &Node<'_>, members: &Members, lost: &str, params: Value) -> Result<bool, CliError> {
-    let wallets = match &node.wallet {
-        Some(only) => vec![only.clone()],
-        None => node.remaining(Value::arr(["replace", lost]))?.into_iter().flat_map(|row| row.wallets).collect(),
-    };
+    let row = node.remaining(Value::arr(["replace", lost]))?.pop().unwrap_or_default();
+    say_warnings(&row.warnings);
+    let wallets = node.wallet.clone().map_or(row.wallets, |only| vec![only]);
+    if wallets.is_empty() && !row.warnings.is_empty() {
+        return Err(CliError::other("No wallet allows this replacement, so nothing was changed."));
+    }
     if wallets.is_empty() {
         return Err(CliError::other("The node names no wallet for this replacement. Choose one with -rpcwallet."));
     }

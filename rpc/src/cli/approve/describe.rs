@@ -137,6 +137,7 @@ fn summary(request: &Request, members: &Members) -> Vec<(&'static str, String)> 
         facts.push(("Total", format!("{} for {}, {fee}", btc(total), count(request.payments.len(), "recipient"))));
     }
     facts.extend(request.comment.iter().map(|note| ("Note", format!("{note:?} (the payer's words)"))));
+    facts.extend(request.warnings.iter().map(|text| ("WARNING", text.clone())));
     facts.extend(request.payer_warnings.iter().map(|text| ("WARNING", format!("The payer was warned: {text:?}"))));
     facts.extend(request.answers.iter().map(|answer| {
         let verdict = answer.reason.as_ref().map_or_else(|| "approved".to_owned(), |why| format!("REJECTED: {why:?}"));

@@ -42,7 +42,8 @@ pub(super) async fn replaceinallwallets(ctx: Ctx, args: Args) -> Result<Replacem
     let lost = leaver(&ctx, args.str(0)?, &newcomer.peerid)?;
     let scope = Scope::load(&ctx, Some(&lost)).await?;
     let mut requests = Vec::new();
-    for share in scope.covered(Task::about(Action::Replace, &lost)) {
+    // A wallet that must keep the member refuses, and is reported with the reason.
+    for share in [Action::Replace, Action::Keep].map(|action| scope.covered(Task::about(action, &lost))).concat() {
         let query = OpenReplacement { wallet: share.wallet.clone(), lost: lost.clone(), by: newcomer.peerid.clone() };
         requests.push((share, ask_node(node, query).await));
     }
@@ -80,6 +81,7 @@ pub(super) async fn replaceinallwallets(ctx: Ctx, args: Args) -> Result<Replacem
     }
     let mut progress = report.finish();
     progress.warnings.extend(node_warnings);
+    progress.warnings.extend(scope.replacement_warnings(&lost));
     let line = recovery_line::join(&node.setup_state().code, &places);
     Ok(Replacement { peerid, replaces: lost, line, fingerprint: recovery_line::fingerprint(&places), ids, progress })
 }

@@ -43,12 +43,16 @@ impl<'a> Task<'a> {
     }
 
     fn covers(self, share: &HeldShare) -> bool {
+        let has_place = self.is_among(&share.members) && is_changeable(share);
+        // New shares are dealt by t members that stay.
+        let needs_everyone = share.threshold == share.members.len();
         match self.action {
             Action::Freeze | Action::Unfreeze => true,
             // A former member can still freeze a wallet through a relay.
-            Action::Suspend => self.is_among(&share.members) || self.is_among(&share.former_members),
+            Action::Suspend => self.is_among(&share.suspendable),
             Action::Resume => self.is_among(&share.suspended),
-            Action::Replace => self.is_among(&share.members) && !share.is_embedded && !share.is_removed,
+            Action::Replace | Action::Remove => has_place && !needs_everyone,
+            Action::Keep => has_place && needs_everyone,
             Action::Refresh => !share.is_removed,
             Action::Unlock | Action::Encrypt => share.is_loaded,
             Action::Recover | Action::Restore | Action::Unknown => false,
@@ -75,7 +79,12 @@ impl<'a> Task<'a> {
             Action::Unfreeze => format!("This node is still frozen in {wallets}."),
             Action::Suspend => format!("{member} is not suspended in {wallets}."),
             Action::Resume => format!("{member} is still suspended in {wallets}."),
-            Action::Replace => format!("{member} is still a member of {wallets}."),
+            Action::Replace | Action::Remove => format!("{member} is still a member of {wallets}."),
+            Action::Keep => format!(
+                "{member} cannot be replaced in {wallets}, where every member must sign. Keep its machine, its share and its \
+                 backups, or those coins are lost. If it is suspended, resume it there once it is in trusted hands. Then move \
+                 the coins, or reshare while it takes part."
+            ),
             Action::Recover => format!("This node has not taken its place in {wallets} yet."),
             Action::Refresh => format!("The refresh has not covered {wallets}."),
             Action::Restore => format!("This node has no share of {wallets}, although others report it as a member."),
@@ -98,7 +107,8 @@ impl<'a> Task<'a> {
             Action::Refresh => vec!["refreshallwallets"],
             Action::Restore => vec!["restoreallwallets", "<files>"],
             Action::Unlock | Action::Encrypt => vec!["-setup"],
-            Action::Unknown => Vec::new(),
+            Action::Remove => vec!["-rpcwallet=<wallet>", "resharequorum", "<threshold>", "<members>"],
+            Action::Keep | Action::Unknown => Vec::new(),
         }
     }
 
@@ -109,8 +119,26 @@ impl<'a> Task<'a> {
             summary: (!wallets.is_empty()).then(|| self.summary(&wallets)),
             command: self.command().into_iter().map(str::to_owned).collect(),
             wallets,
+            warnings: Vec::new(),
         }
     }
+}
+
+fn is_changeable(share: &HeldShare) -> bool {
+    !share.is_embedded && !share.is_removed
+}
+
+/// A key is looked up in a related wallet only through a member of both (guarantee 8).
+fn treasury_warning(share: &HeldShare, leaves: &[String]) -> Option<String> {
+    let all_leave = |shared: &Vec<String>| !shared.is_empty() && shared.iter().all(|member| leaves.contains(member));
+    share.shared_with_relatives.iter().any(all_leave).then(|| {
+        format!(
+            "This takes away the last member that the wallet \"{}\" shares with a predecessor or successor. Unless another \
+             member joins both, an idempotency key that has paid in one can then pay again in the other. First make sure \
+             that no program still retries a payment from before the move.",
+            share.wallet
+        )
+    })
 }
 
 /// The node's shares and plans at one moment.
@@ -156,14 +184,12 @@ impl Scope {
     /// The actions that have begun and still need wallets, the most urgent first.
     pub async fn unfinished(&self) -> Result<Vec<Remaining>, Explained> {
         let suspended = BTreeSet::from_iter(self.shares.iter().flat_map(|share| &share.suspended));
-        let has_left = |member: &String| {
-            self.shares.iter().any(|share| share.suspended.contains(member) && !share.members.contains(member))
-        };
+        let former = BTreeSet::from_iter(self.shares.iter().flat_map(|share| &share.former_members));
         let mut begun = Vec::from_iter(self.shares.iter().any(|share| share.is_frozen).then(|| Action::Freeze.into()));
         begun.extend(suspended.iter().map(|member| Task::about(Action::Suspend, member)));
-        begun.extend(
-            suspended.iter().filter(|member| has_left(member)).map(|member| Task::about(Action::Replace, member)),
-        );
+        begun.extend(former.union(&suspended).map(|member| Task::about(Action::Keep, member)));
+        begun.extend(former.intersection(&suspended).map(|member| Task::about(Action::Replace, member)));
+        begun.extend(former.difference(&suspended).map(|member| Task::about(Action::Remove, member)));
         begun.extend([Action::Recover, Action::Restore].map(Task::from));
         let mut rows = Vec::new();
         for task in begun {
@@ -173,6 +199,40 @@ impl Scope {
         rows.push(Task::from(Action::Refresh).row(due.map(|due| due.wallet).collect()));
         rows.retain(|row| !row.wallets.is_empty());
         Ok(rows)
+    }
+
+    /// The sentence about the wallets that a task covers, apart from one.
+    fn summary_without(&self, task: Task<'_>, wallet: Option<&str>) -> Option<String> {
+        let covered = self.covered(task).into_iter().map(|share| share.wallet.clone());
+        let others = Vec::from_iter(covered.filter(|other| Some(other.as_str()) != wallet));
+        (!others.is_empty()).then(|| task.summary(&others))
+    }
+
+    /// What to know before a member is replaced in all wallets.
+    pub fn replacement_warnings(&self, member: &str) -> Vec<String> {
+        let replaced = self.covered(Task::about(Action::Replace, member)).into_iter();
+        let of_treasuries = replaced.filter_map(|share| treasury_warning(share, &[member.to_owned()]));
+        self.summary_without(Task::about(Action::Keep, member), None).into_iter().chain(of_treasuries).collect()
+    }
+
+    /// What a change of one wallet to these members leaves out or ends.
+    fn change_warnings(&self, share: &HeldShare, members: &[String]) -> Vec<String> {
+        let leaves = Vec::from_iter(share.members.iter().filter(|member| !members.contains(member)).cloned());
+        let mut warnings = Vec::from_iter(treasury_warning(share, &leaves));
+        for leaver in &leaves {
+            let tasks = [Action::Remove, Action::Keep].map(|action| Task::about(action, leaver));
+            warnings.extend(tasks.into_iter().filter_map(|task| self.summary_without(task, Some(&share.wallet))));
+        }
+
+        for joiner in members.iter().filter(|member| !share.members.contains(member)) {
+            let lacks_joiner = |other: &&HeldShare| is_changeable(other) && !other.members.contains(joiner);
+            let others = self.shares.iter().filter(lacks_joiner).map(|other| other.wallet.clone());
+            let others = Vec::from_iter(others.filter(|other| *other != share.wallet));
+            if !others.is_empty() {
+                warnings.push(format!("This change does not add {joiner} to {}.", the_wallets(&others)));
+            }
+        }
+        warnings
     }
 
     /// What is left of a recent refresh, or else a new one of all wallets.
@@ -221,6 +281,12 @@ impl Scope {
         let claims = self.node.remote_wallets(None).await?.into_iter().filter(is_missing);
         Ok(BTreeSet::from_iter(claims.map(|claim| claim.name)).into_iter().collect())
     }
+}
+
+/// What to know before one wallet gets these members.
+pub(in crate::wallet) async fn change_warnings(ctx: &Ctx, wallet: &str, members: &[String]) -> Vec<String> {
+    let Ok(scope) = Scope::load(ctx, None).await else { return Vec::new() };
+    scope.share(wallet).map(|share| scope.change_warnings(share, members)).unwrap_or_default()
 }
 
 /// Names the other wallets that a task still needs, after a call has done it for one wallet.

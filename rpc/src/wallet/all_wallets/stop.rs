@@ -11,6 +11,8 @@ use crate::error::{Explained, RpcError, code};
 use crate::wallet::backend::ask_node;
 use crate::wallet::select;
 
+const OTHER_WALLETS: &str = "If other members have unrelated wallets without this node, those can still pay. Their \
+    operators stop them with freezeallwallets.";
 const OTHERS_CAN_SIGN: &str = "This node is frozen, but the members that have not confirmed the freeze are enough to sign. \
                                Ask their operators to freeze their wallets too.";
 
@@ -48,7 +50,10 @@ pub(super) async fn freezeallwallets(ctx: Ctx, args: Args) -> Result<Progress, E
             result => report.add(&share.wallet, result.map(|frozen| frozen.warnings)),
         }
     }
-    Ok(report.finish())
+
+    let mut progress = report.finish();
+    progress.warnings.extend(shares.iter().any(|share| !share.is_embedded).then(|| OTHER_WALLETS.to_owned()));
+    Ok(progress)
 }
 
 pub(super) async fn unfreezeallwallets(ctx: Ctx, _args: Args) -> Result<Progress, Explained> {

@@ -171,6 +171,9 @@ warnings! {
     BackupKeyShared = "backup_key_shared", Warning:
         "Several members use the same recovery key."
         => "Give each member a recovery key of its own, with keyless-cli -setup backups" [];
+    MemberPolicyUnconfirmed = "member_policy_unconfirmed", Warning:
+        "Another member asks its operator about every request."
+        => "Ask that operator to confirm the member's policy" [];
 }
 
 impl WarningKind {

@@ -84,6 +84,13 @@ fn unfinished(page: &Page, row: &Remaining) -> Option<Step> {
         Action::Replace => {
             step(&format!("Finish replacing {}", name.short())).leading_to(replace::PATH, "Make the line again")
         }
+        Action::Remove => Step {
+            tone: Tone::Warn,
+            wallets: row.wallets.clone(),
+            ..step(&format!("Finish removing {}", name.short()))
+        }
+        .leading_to("/members", "Change the members"),
+        Action::Keep => step(&format!("Keep the share of {}", name.short())),
         Action::Recover => Step { action: takeover::continue_form(page), ..step("Finish taking the member's place") },
         Action::Refresh => step("Finish the refresh").leading_to("/members", "Refresh the remaining shares"),
         Action::Restore => Step {
@@ -97,7 +104,8 @@ fn unfinished(page: &Page, row: &Remaining) -> Option<Step> {
 /// The steps of a recovery that is under way in the quorum.
 fn under_way(page: &Page, quorum: &Quorum) -> Vec<Step> {
     if quorum.info.removed {
-        let text = html! { "The others go on without it, so its share signs nothing. Destroy its backups." };
+        let text = html! { "The others go on without it, so its share of this wallet signs nothing. Keep this machine and its backup \
+        folder for as long as it is a member of any other wallet." };
         return vec![Step::new(Tone::Bad, "This node is no longer a member", text)];
     }
     let behind = quorum.info.behind.then(|| {
@@ -114,7 +122,12 @@ fn under_way(page: &Page, quorum: &Quorum) -> Vec<Step> {
 fn about_member(page: &Page, quorum: &Quorum, member: &Member) -> Option<Step> {
     let name = Name::of(page, &member.peerid);
     let short = name.short();
-    Some(if member.suspended {
+    let mut reasons = quorum.health.reasons.iter().filter(|reason| reason.members.contains(&member.peerid));
+    let missing_code = reasons.find(|reason| reason.command.first().is_some_and(|method| method == "addcosigner"));
+    Some(if member.irreplaceable && (member.suspended || !member.suspended_by.is_empty()) {
+        let text = html! { "Every member must sign, so the wallet cannot pay without its share." };
+        Step::new(Tone::Warn, format!("{short} is suspended, and cannot be replaced"), text)
+    } else if member.suspended {
         let text = html! {
             "If a new machine takes its place, every member that stays must let it in and send it a line. Its operator \
              then finishes the replacement."
@@ -126,8 +139,8 @@ fn about_member(page: &Page, quorum: &Quorum, member: &Member) -> Option<Step> {
             html! { "Ask " (chip(page, suspender)) " why. If a new machine takes its place, let that in here too." };
         let title = format!("Another operator has suspended {short}");
         Step::new(Tone::Warn, title, text).leading_to(replace::PATH, "Replace a member")
-    } else if quorum.cosigner(member).is_none() && !quorum.is_embedded() {
-        let text = html! { "This node cannot connect to " (name.full_chip()) " without it." };
+    } else if let Some(reason) = missing_code {
+        let text = prose(page, &reason.message);
         Step::new(Tone::Warn, format!("Add the setup code of {short}"), text).leading_to("/setup", "Add a code")
     } else if !member.share {
         let text = html! { "Its operator must unlock it and open Recovery there. Then approve its repair here." };
@@ -160,7 +173,7 @@ fn housekeeping(quorum: &Quorum) -> Vec<Step> {
     if quorum.info.backup.as_ref().is_some_and(|backup| backup.backup_outdated) {
         steps.push(share(
             "Make a new backup",
-            "No backup holds the current share. Make one, then destroy any older ones.",
+            "No backup holds the current share. Make one. Keep the older ones until the other members have new backups too.",
             "Get the backup",
         ));
     } else if !quorum.info.backup_verified {

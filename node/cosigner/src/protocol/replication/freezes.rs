@@ -4,15 +4,21 @@
 //! backlog.
 //!
 //! A copy of the identity file can sign this member's own record. So that record can freeze the wallet, but never ends a freeze.
+//!
+//! A freeze also spreads from a wallet to its predecessors, and never the other way, since a predecessor may have a stolen member.
+//! It keeps its author and number there, so that suspending that author stops it, and one lift ends it however it arrives.
 
-use tss_wallet::MemberId;
+use std::sync::Arc;
+
 use tss_wallet::audit::{Entry, Kind};
+use tss_wallet::roster::MAX_MEMBERS;
 use tss_wallet::text::escape_controls;
+use tss_wallet::{MemberId, WalletId};
 
 use crate::context::parts::Publishing;
 use crate::error::state::StateError;
 use crate::protocol::replication::reports::{has_other_operators, own_report, publish_report, send_unstored};
-use crate::protocol::{replication, rollback};
+use crate::protocol::{lineage, replication, rollback};
 use crate::schema::rows;
 use crate::share::epoch::EpochState;
 use crate::share::exchange::Contact;
@@ -63,17 +69,76 @@ fn apply(cx: Publishing<'_>, share_state: &EpochState, facts: &[Fact], is_authen
         let (known, mut excluded) = (share_state.freezes().record(), share_state.excluded());
         excluded.remove(&cx.me());
         for (author, obeyed) in record.obeyed {
-            if !is_new(cx, &known, &author, &obeyed.freeze)
-                || !concerns_this_member(cx.me(), share_state, &author, &obeyed)
-                || !obeyed.freeze.is_valid(&share_state.wallet(), &author)
-            {
+            if !is_new(cx, &known, &author, &obeyed.freeze) {
                 continue;
             }
-            if excluded.contains(&author) {
+            let Some(frozen) = wallet_of(cx, share_state, &author, &obeyed.freeze) else { continue };
+            if frozen != share_state.wallet() {
+                let is_suspended_there =
+                    cx.shares.get(&frozen).is_some_and(|successor| successor.excluded().contains(&author));
+                if !obeyed.is_lifted && !excluded.contains(&reporter) {
+                    inherit(cx, share_state, author, obeyed.freeze, reporter, is_suspended_there);
+                }
+            } else if !concerns_this_member(cx.me(), share_state, &author, &obeyed) {
+                continue;
+            } else if excluded.contains(&author) {
                 share_state.freezes().ignore(author, obeyed.freeze.number);
             } else if !excluded.contains(&reporter) {
                 obey(cx, share_state, author, obeyed.freeze, reporter);
             }
+        }
+    }
+}
+
+/// The wallet for which the author has signed a freeze: this one, or one that came after it.
+fn wallet_of(cx: Publishing<'_>, share_state: &EpochState, author: &MemberId, freeze: &Freeze) -> Option<WalletId> {
+    if freeze.is_valid(&share_state.wallet(), author) {
+        return Some(share_state.wallet());
+    }
+    let mut later = lineage::successors(share_state);
+    let relatives = lineage::relatives(share_state.wallet(), cx.shares.all());
+    for successor in relatives.iter().filter(|relative| !relative.is_predecessor) {
+        later.extend(lineage::successors(&successor.share_state));
+    }
+    later.into_iter().find(|wallet| freeze.is_valid(wallet, author))
+}
+
+/// Applies a successor's freeze. `reporter` is a member of this wallet, and could have frozen it itself.
+fn inherit(
+    cx: Publishing<'_>,
+    share_state: &EpochState,
+    author: MemberId,
+    freeze: Freeze,
+    reporter: MemberId,
+    is_suspended_there: bool,
+) {
+    if author == cx.me() {
+        // Signed for this wallet, it also stops the members that run 0.5.0 or earlier.
+        let own =
+            Freeze::new(&share_state.wallet(), cx.peers.identity(), freeze.number, share_state.epoch(), &freeze.reason);
+        return obey(cx, share_state, author, own, reporter);
+    }
+
+    let known = share_state.freezes().record();
+    // A reporter can invent authors, so their number is bounded.
+    let is_full = known.in_force().count() >= 2 * usize::from(MAX_MEMBERS);
+    if is_suspended_there || share_state.excluded().contains(&author) {
+        share_state.freezes().ignore(author, freeze.number);
+    } else if !is_full {
+        obey(cx, share_state, author, freeze, reporter);
+    }
+}
+
+/// Freezes the wallets that this member's operator has retired for a frozen one. A circle ends, because no freeze is new twice.
+fn spread(cx: Publishing<'_>, successor: &EpochState, record: &FreezeRecord) {
+    let is_predecessor = |other: &Arc<EpochState>| other.retirement().retired_for() == Some(successor.wallet());
+    for predecessor in cx.shares.all().into_iter().filter(is_predecessor) {
+        let before = predecessor.freezes().record();
+        for (author, freeze) in record.in_force().filter(|(author, freeze)| is_new(cx, &before, author, freeze)) {
+            inherit(cx, &predecessor, *author, freeze.clone(), cx.me(), false);
+        }
+        if predecessor.freezes().record() != before {
+            commit_or_warn(cx, &predecessor);
         }
     }
 }
@@ -84,7 +149,7 @@ fn apply_own(cx: Publishing<'_>, share_state: &EpochState, own: FreezeRecord) {
         // A recovering member may not know the former members yet.
         if !is_new(cx, &known, &author, &freeze)
             || !(freezes.is_recovering() || share_state.is_or_was_member(&author))
-            || !freeze.is_valid(&share_state.wallet(), &author)
+            || wallet_of(cx, share_state, &author, &freeze).is_none()
         {
             continue;
         }
@@ -151,6 +216,9 @@ pub(crate) fn commit(cx: Publishing<'_>, share_state: &EpochState) -> Result<(),
         if publish_report(cx, share_state, Some(&record)).is_err() {
             send_unstored(cx, share_state, &record);
         }
+    }
+    if record.is_frozen() {
+        spread(cx, share_state, &record);
     }
     stored
 }

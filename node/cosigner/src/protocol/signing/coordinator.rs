@@ -45,6 +45,7 @@ use crate::protocol::signing::coordinator::chunks::CHUNK;
 use crate::protocol::signing::coordinator::gaps::Lag;
 use crate::protocol::signing::coordinator::selection::{Candidate, Selection};
 use crate::protocol::signing::gate;
+pub use crate::protocol::signing::tracker::Caller;
 use crate::protocol::signing::tracker::{Owner, Tracker};
 use crate::schema::approval::OPEN_SECONDS;
 use crate::session::clock::slowest_transfer;
@@ -62,11 +63,6 @@ use crate::wire::version::Feature;
 use crate::wire::{CoinChoice, SessionHeader, SignRequest, Subject, protocol13};
 
 pub use self::delegation::Delegation;
-
-/// The client that waits for a request's signatures. A request that waits for an operator ends once its client has gone.
-pub trait Caller: std::fmt::Debug {
-    fn has_hung_up(&self) -> bool;
-}
 
 /// The options of a signing request.
 #[derive(Debug, Clone, Copy)]
@@ -117,7 +113,7 @@ pub fn sign<'a>(
     // Boxed, so that callers do not each compile the protocol again.
     Box::pin(async move {
         let (started, waited, released) = (Instant::now(), Cell::new(Duration::ZERO), Cell::new(false));
-        let tracker = Tracker::new(cx, share_state, terms.owner);
+        let tracker = Tracker::new(cx, share_state, terms.owner, terms.caller);
         let result = coordinate(cx, share_state, subject, terms, &waited, &released, &tracker).await;
         tracker.end(result.as_ref().err(), released.get());
         let what = match &result {
@@ -468,6 +464,9 @@ impl Request<'_> {
 
     /// The `listsigningsessions` row for a session of this request.
     fn session_info(&self, header: &SessionHeader) -> SessionInfo {
+        if let Some(caller) = self.terms.caller {
+            caller.note_session(header.session);
+        }
         let mut info = self.cx.transport().session_info(header, session_kind(&self.checked), self.cx.me());
         (info.txid, info.payment) = (self.checked.txid, self.terms.payment);
         info.expires = info.started.saturating_add(self.time.as_secs());

@@ -5,6 +5,7 @@ use std::cell::RefCell;
 use std::fmt;
 
 use tss_wallet::MemberId;
+use tss_wallet::SessionId;
 
 use crate::context::parts::Signing;
 use crate::env::Chain;
@@ -40,6 +41,14 @@ impl fmt::Debug for dyn Owner + '_ {
     }
 }
 
+/// The client that waits for a request's signatures. A request that waits for an operator ends once its client has gone.
+pub trait Caller: fmt::Debug {
+    fn has_hung_up(&self) -> bool;
+    /// Names a session of the request, by which an operator can abort it.
+    fn note_session(&self, id: SessionId);
+    fn is_aborted(&self) -> bool;
+}
+
 #[derive(Clone)]
 struct Tracked {
     id: [u8; 32],
@@ -53,6 +62,7 @@ pub(crate) struct Tracker<'a> {
     cx: Signing<'a>,
     share_state: &'a EpochState,
     owner: Option<&'a dyn Owner>,
+    caller: Option<&'a dyn Caller>,
     /// The state of a request without an owner, which ends with its call.
     state: RefCell<State>,
     /// `None` for a message, on a delegate, and until the transaction has passed this member's checks.
@@ -60,8 +70,13 @@ pub(crate) struct Tracker<'a> {
 }
 
 impl<'a> Tracker<'a> {
-    pub fn new(cx: Signing<'a>, share_state: &'a EpochState, owner: Option<&'a dyn Owner>) -> Self {
-        Self { cx, share_state, owner, state: RefCell::new(State::NEW), request: RefCell::default() }
+    pub fn new(
+        cx: Signing<'a>,
+        share_state: &'a EpochState,
+        owner: Option<&'a dyn Owner>,
+        caller: Option<&'a dyn Caller>,
+    ) -> Self {
+        Self { cx, share_state, owner, caller, state: RefCell::new(State::NEW), request: RefCell::default() }
     }
 
     /// Notes what is asked for, and returns how many requests for the same transaction were withdrawn before.
@@ -98,6 +113,9 @@ impl<'a> Tracker<'a> {
 
     /// Applies an event. Fails if the request has ended.
     fn apply(&self, event: Event) -> Result<State, QuorumError> {
+        if self.caller.is_some_and(Caller::is_aborted) {
+            return Err(QuorumError::Stopped);
+        }
         let tracked = self.request.borrow();
         let Some(Tracked { id, has_waited, .. }) = tracked.as_ref() else { return Ok(State::NEW) };
         // A restored backup may hold a payment whose end only the other members remember.

@@ -65,6 +65,8 @@ async fn member_restored_from_before_a_tightening_asks_until_its_policy_is_confi
     a_while().await;
     assert!(office.is_policy_unconfirmed().await);
 
+    assert!(office.call(0, "getquoruminfo", json!([])).await.to_string().contains("member_policy_unconfirmed"));
+
     office.pay_supplier(0, 1).await;
     let question = office.question(OLD).await;
     assert!(question["rule"].as_str().unwrap().contains("setsigningpolicy"), "{question}");

@@ -147,6 +147,7 @@ impl Classify for SendError {
             }
             Self::Conflicted { substitute: Some(by), .. }
             | Self::CoinSpentInMempool { by, .. }
+            | Self::ParentAbandoned { parent: by, .. }
             | Self::Replaced { by, .. }
             | Self::CutOffAndLost { txid: by } => naming(Reason::Conflicted, "txid", by),
             Self::Conflicted { substitute: None, .. } => Some(Reason::Conflicted.into()),
