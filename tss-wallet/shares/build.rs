@@ -81,6 +81,8 @@ mod rocksdb {
 
         // `librocksdb-sys` names the library to the linker.
         println!("cargo::rustc-link-search=native={}", directory.display());
+        // It comes last there, after LZ4, and GNU ld never returns to an archive. Only x86-64 has another default linker.
+        println!("cargo::rustc-link-lib=static:-bundle,+whole-archive=lz4");
         Ok(())
     }
 

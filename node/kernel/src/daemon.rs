@@ -46,7 +46,7 @@ pub enum Forked {
 /// (a forked copy of a multi-threaded process would hang on locks that nobody holds any more).
 pub fn daemonize() -> io::Result<Forked> {
     let threads = std::fs::read_dir("/proc/self/task").map_or(1, Iterator::count);
-    if threads > 1 {
+    if threads > 1 && may_have_started_threads() {
         return Err(io::Error::other(format!("{threads} threads already run")));
     }
     let (mut read_end, write_end) = pipe()?;
@@ -65,6 +65,14 @@ pub fn daemonize() -> io::Result<Forked> {
             Ok(Forked::Parent(if started { ChildStatus::Started } else { ChildStatus::Failed }))
         }
     }
+}
+
+/// `/proc` also lists the threads of an emulator such as qemu-user, which handles a fork by itself. glibc knows only ours.
+fn may_have_started_threads() -> bool {
+    // SAFETY: the name ends with a null byte.
+    let is_single = unsafe { libc::dlsym(libc::RTLD_DEFAULT, c"__libc_single_threaded".as_ptr()) }.cast::<u8>();
+    // SAFETY: the symbol is one byte, which glibc lets any thread read without synchronization.
+    is_single.is_null() || unsafe { is_single.read() } == 0
 }
 
 fn pipe() -> io::Result<(File, File)> {
