@@ -109,6 +109,15 @@ pub(crate) fn stands(wallet: &Wallet, record: &TxRecord) -> bool {
     record.is_live() && !is_abandoned(wallet, record)
 }
 
+/// The payment that a call was to replace by spending one of `coins`, if it has confirmed or stands again. Other coins would then
+/// pay the recipients twice.
+pub(crate) fn revived(wallet: &Wallet, params: &SpendParams, coins: &[OutPoint], given_up: &[Txid]) -> Option<Txid> {
+    versions::distinct_spenders(wallet.ledger(), coins)
+        .filter(|record| record.is_confirmed() || (given_up.contains(&record.txid) && stands(wallet, record)))
+        .find(|record| relation(&requested(params), &invoice_of(wallet, &record.tx)) == Relation::Repeats)
+        .map(|record| record.txid)
+}
+
 /// The coins that a draft must spend. Its history has only abandoned payments, because a draft has no key and joins no call.
 pub(crate) fn for_draft(wallet: &Wallet, params: &SpendParams) -> Vec<OutPoint> {
     let mut history = History::new(requested(params));

@@ -142,9 +142,20 @@ impl Rules<'_> {
             }
             Evidence::SilentHolders(members) => Some(SendError::PredecessorSilent { key, members: members.clone() }),
             Evidence::Withdrawn(ending) => Some(WaitError::Ended(ending.clone()).into()),
-            Evidence::UsedUp { substitute } => Some(SendError::Conflicted { key, substitute: *substitute }),
+            Evidence::UsedUp { substitute } => Some(match self.reported_payment().filter(|_| substitute.is_none()) {
+                Some(txid) => SendError::KeyReused { key, txid },
+                None => SendError::Conflicted { key, substitute: *substitute },
+            }),
             _ => None,
         }
+    }
+
+    /// A standing payment that other members report under the key. Its coins are gone too once it has confirmed.
+    fn reported_payment(&self) -> Option<Txid> {
+        self.history.entries().find_map(|entry| match entry.source {
+            Evidence::Signed { witness: Witness::Members { .. }, fate: Fate::Current { txid, .. } } => Some(txid),
+            _ => None,
+        })
     }
 
     fn has_begun(&self) -> bool {

@@ -90,6 +90,11 @@ pub enum PaymentError {
     CoinsStillReserved(Box<PaymentError>),
     #[error("Error: coin {0} was spent by another request")]
     CoinSpent(OutPoint),
+    #[error(
+        "Error: the earlier payment {0}, which this call was to replace, has confirmed or was sent again. Nothing was paid \
+         now. Look at it with gettransaction, and pay only what is still owed"
+    )]
+    Revived(Txid),
     #[error("Error: {0}")]
     Reservation(#[from] ClaimError),
     #[error("Signing transaction failed")]

@@ -75,6 +75,8 @@ pub(crate) struct Paid {
 #[derive(Default)]
 pub(crate) struct CoinWishes {
     must_spend: Vec<OutPoint>,
+    /// Their spenders that were given up when the call began.
+    given_up: Vec<Txid>,
     /// Taken only if the other coins do not suffice.
     avoided: Vec<OutPoint>,
 }
@@ -202,7 +204,7 @@ impl Payer {
     /// Makes a payment that conflicts with earlier attempts by spending these coins.
     ///
     /// Under an idempotency key it fails if one of them is spent meanwhile, since the spender may be the key's payment. Without a
-    /// key it goes on without that coin.
+    /// key it goes on without that coin, unless the spender is the payment that it was to replace.
     pub(crate) async fn send_with(
         &self,
         payment: &Active,
@@ -273,7 +275,8 @@ impl Payer {
         let replaces = &replaced::by_naming(&self.ledger.lock(), &Vec::from_iter(named));
         let is_taken =
             |coin: &OutPoint| self.ledger.spender(coin).is_some_and(|by| !replaces.contains(&by.compute_txid()));
-        let mut wishes = CoinWishes { must_spend: must_spend.to_vec(), avoided: Vec::new() };
+        let given_up = replaced::given_up(&self.ledger.lock(), must_spend);
+        let mut wishes = CoinWishes { must_spend: must_spend.to_vec(), given_up, avoided: Vec::new() };
         let mut selections = 0;
         self.with_free_coins(&wait, async || {
             let contested = CoinReservation::new(&self.ledger);
@@ -351,8 +354,19 @@ impl Payer {
         let (draft, items) = drafted.map_err(|error| PaymentError::funding(purpose, error))?;
         payment.set_lacks_coins(false);
         let coins: Vec<TxOut> = draft.inputs.iter().map(|input| input.prevout.clone()).collect();
+        let revived = || {
+            abandoned::revived(&self.ledger.lock(), params, &wishes.must_spend, &wishes.given_up)
+                .map(PaymentError::Revived)
+        };
         // It is sent before the coins are released, so that a payment waiting for them finds the change.
-        let result = self.sign_or_wait(payment, &self.unsigned(&draft.tx, coins, note), items.as_deref(), terms).await;
+        let result = match revived() {
+            Some(error) => Err(error),
+            None => self.sign_or_wait(payment, &self.unsigned(&draft.tx, coins, note), items.as_deref(), terms).await,
+        };
+        let result = result.map_err(|error| {
+            let has_lost_coin = error.contested_coin().is_some() || matches!(error, PaymentError::CoinSpent(_));
+            has_lost_coin.then(revived).flatten().unwrap_or(error)
+        });
         if let (Err(failure), Some(change)) = (&result, &draft.change)
             && !failure.may_still_complete()
             && let Err(error) = self.ledger.lock().return_change_address(change)

@@ -339,6 +339,7 @@ impl Code for PaymentError {
             | Self::Aborted
             | Self::Waiting(_)
             | Self::CoinSpent(_)
+            | Self::Revived(_)
             | Self::Reservation(_)
             | Self::Unsignable => code::RPC_WALLET_ERROR,
             Self::Signatures(_) => code::RPC_INTERNAL_ERROR,

@@ -204,11 +204,7 @@ fn payment_view(row: &Entry, coordinator: &str) -> SigningSession {
         .into(),
         coordinator: coordinator.to_owned(),
         signers: Vec::new(),
-        txid: result
-            .as_ref()
-            .and_then(|end| end.as_ref().ok())
-            .copied()
-            .or(row.txid.filter(|_| row.state.is_waiting())),
+        txid: result.as_ref().and_then(|end| end.as_ref().ok()).copied(),
         started: row.started,
         expires: match row.state {
             State::Waiting { expires, .. } => expires,

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use keyless_cosigner::wire::course::Ending;
 use keyless_sim::assert_cause;
-use keyless_wallet::errors::{ApprovalError, SendError, WaitError};
+use keyless_wallet::errors::{ApprovalError, PaymentError, SendError, WaitError};
 use serde_json::json;
 
 use crate::approvals::resumed_payments::{crash, crash_and_start};
@@ -264,6 +264,30 @@ async fn an_abandoned_payment_that_is_sent_again_needs_a_new_approval() {
     office.listed(&office.reject(0).await, "rejected").await;
     again.await.unwrap().unwrap_err();
     office.0.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn a_waiting_correction_ends_when_the_abandoned_payment_confirms() {
+    for (member, key) in [(0, None), (1, None), (1, Some("new"))] {
+        let office = Office::new(["sign"; 3]).await;
+        let first = office.call(0, "sendtoaddress", json!({"address": supplier(), "amount": 2, "fee_rate": 2})).await;
+        let hex = office.call(0, "gettransaction", json!([first])).await["hex"].take();
+        a_while().await;
+        office.0.chain.expire_all();
+        office.call(0, "abandontransaction", json!([first])).await;
+        a_while().await;
+
+        let corrected = json!({"address": supplier(), "amount": 3, "fee_rate": 20, "idempotency_key": key});
+        let again = office.start(member, "sendtoaddress", corrected);
+        office.question(member).await;
+        office.0.chain.mine_only(&[bitcoin::consensus::encode::deserialize_hex(hex.as_str().unwrap()).unwrap()]);
+
+        let error = again.await.unwrap().unwrap_err();
+        assert!(error.to_string().contains(first.as_str().unwrap()), "{error}");
+        assert_cause!(error, PaymentError::Revived(_));
+        assert_eq!(office.0.chain.mempool_len(), 0);
+        office.0.shutdown().await;
+    }
 }
 
 #[keyless_sim::test]

@@ -122,6 +122,7 @@ impl Classify for PaymentError {
             Self::Unloaded | Self::Aborted => Some(Reason::Aborted.into()),
             Self::CoinsStillReserved(_) | Self::Reservation(_) => Some(Reason::CoinsReserved.into()),
             Self::CoinSpent(_) => Some(Reason::Conflicted.into()),
+            Self::Revived(txid) => naming(Reason::Conflicted, "txid", txid),
             Self::NotRecorded(error) => Some(may_still_be_paid(error.classify())),
             Self::Funding { error, .. } => error.classify(),
             Self::Behind(error) => error.classify(),
