@@ -165,7 +165,7 @@ impl Quorum {
 /// The PeerId of a stopped node, which is given an identity if it has none.
 pub fn print_id(member: &Daemon) -> String {
     let output = Command::new(member.options.program.clone().unwrap_or_else(|| Kind::Keyless.binary()))
-        .args(["-regtest", &format!("-datadir={}", member.datadir().display()), "-printcosignerid"])
+        .args([&format!("-datadir={}", member.datadir().display()), "-printcosignerid"])
         .output()
         .expect("keylessd can be started");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));

@@ -210,7 +210,10 @@ fn suspended(suspension: Suspension, me: MemberId) -> Warning {
     let warning = Warning::new(WarningKind::MemberSuspended, format!("{operator} has suspended {whom}{why}."));
     let mut warning = if suspension.by == me {
         let warning = warning.advise(" End that with resumecosigner.");
-        warning.with_step(Some(("When the danger is over, end the suspension", &["resumecosigner", "<member>"])))
+        warning.with_step(Some((
+            "Replace a stolen member. For any other, end the suspension when the danger is over",
+            &["resumecosigner", "<member>"],
+        )))
     } else if [me, suspension.by].contains(&suspension.member) {
         warning.explain(" Contact that operator.").with_step(None)
     } else {

@@ -193,8 +193,11 @@ fn two_folders_and_their_words_give_every_wallet_and_nothing_else_does() {
     let decrypted = json!([company.offline.path("vault.bak"), PASSPHRASE]);
     assert_eq!(company.quorum.members[1].call("verifysharebackup", decrypted)["valid"], true);
 
-    let unloaded = company.quorum.members[1].call("unloadwallet", json!(["petty"]));
-    assert!(unloaded["warnings"].to_string().contains("no automatic backup"), "{unloaded}");
+    company.quorum.members[1].call("unloadwallet", json!(["petty"]));
+    until_true("the unloaded wallet has a verified backup", DEADLINE, || {
+        company.quorum.members[1].call("getcosignerinfo", json!([]))["backups"]["unloaded"][0]["backup_verified"]
+            == true
+    });
     company.quorum.members[1].call("loadwallet", json!(["petty"]));
 
     company.set_new_key(2, "carol-new");

@@ -21,7 +21,9 @@ pub fn place(command: &[String]) -> Option<Place> {
         "movecoins" | "retirewallet" => ("/move", "Move to a fresh key"),
         "repairshare" => ("/members", "Once the other members are online and unlocked, repair the share"),
         "replacemember" => ("/recovery/replace", "Replace the member"),
-        "resumecosigner" => ("/members", "When the danger is over, end the suspension"),
+        "resumecosigner" => {
+            ("/members", "Replace a stolen member. For any other, end the suspension when the danger is over")
+        }
         "setsigningpolicy" => POLICY,
         "suspendcosigner" => ("/members", "Suspend the member"),
         "unfreezewallet" => ("/", "When the danger is over, lift the freeze"),

@@ -99,9 +99,7 @@ pub async fn check_compared(cx: Transport<'_>, share_state: &EpochState) -> Resu
     if guard.comparisons() >= needed {
         return Ok(());
     }
-    let have_answered = guard.state().counter_replies.len() >= needed;
-    let goes_on = guard.outlives(share_state.epoch()).is_some();
-    Err(if goes_on && have_answered { Refusal::NotComparable } else { Refusal::NotCompared })
+    Err(if share_state.is_incomparable() { Refusal::NotComparable } else { Refusal::NotCompared })
 }
 
 /// Whether a share continues by operator approval while the reachable peers know this member only from a later epoch.

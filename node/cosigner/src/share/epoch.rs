@@ -291,6 +291,13 @@ impl EpochState {
         if self.freezes().is_frozen() { Err(Refusal::Frozen) } else { Ok(()) }
     }
 
+    /// Whether the rollback check cannot finish, because the members that have answered know this one only from a later epoch.
+    pub fn is_incomparable(&self) -> bool {
+        let (guard, needed) = (self.enforcer(), usize::from(self.threshold()).saturating_sub(1));
+        let has_answers = guard.state().counter_replies.len() >= needed;
+        has_answers && guard.comparisons() < needed && guard.outlives(self.epoch()).is_some()
+    }
+
     /// Refuses if this member has signed more than it has a record of, or is a standby that may have missed an epoch or a theft.
     pub(crate) fn check_up_to_date(&self) -> Result<(), Refusal> {
         if self.enforcer().awaits_operator(self.epoch()) {

@@ -118,7 +118,7 @@ impl Members {
         // A threshold of reports includes an honest one, and arrives before the maintenance tick has seen the certificate.
         let ahead = reported.values().filter(|report| report.epoch > epoch).count();
         let is_stale = proven_later(share_state).is_some() || ahead >= usize::from(share_state.threshold());
-        let is_behind = is_stale || is_removed || share_state.is_rolled_back();
+        let is_behind = is_stale || is_removed || share_state.is_rolled_back() || share_state.is_incomparable();
         let mut members = Self { reported, is_behind, is_removed, ..Self::default() };
         members.refusals = members.refusals_of_others(keys);
         members.without_share = share_state.others().filter(|other| members.needs_repair(share_state, other)).collect();
@@ -281,6 +281,8 @@ impl Members {
             Some(refusal @ Refusal::Suspended(_)) => Unready::new(MemberState::Suspended, refusal)
                 .advise("When the danger is over, run resumecosigner.", &["resumecosigner", peer_name(&me).as_str()]),
             Some(refusal) => refuses(refusal.to_string()),
+            None if share_state.is_incomparable() => Unready::new(MemberState::Behind, Refusal::NotComparable)
+                .advise("With all remaining members online, run refreshshares.", &["refreshshares"]),
             None if is_stuck => behind(match proven_later(share_state) {
                 Some(later) => stale_share_error(share_state, later).to_string(),
                 None if self.is_removed => "the quorum goes on without this member".to_owned(),

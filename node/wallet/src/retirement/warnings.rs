@@ -77,7 +77,8 @@ fn elsewhere(Keys { quorum, share_state }: &Keys) -> Vec<Warning> {
     let reported = reports::<RetiredFor>(share_state.facts());
     let warnings = share_state.others().filter_map(|member| {
         let successor = reported.get(&member).map(|report| report.successor).filter(|wallet| Some(*wallet) != own)?;
-        let name = match quorum.core().state(&successor) {
+        let held = quorum.core().state(&successor);
+        let name = match &held {
             Some(held) => format!("\"{}\"", held.name()),
             None => "a wallet of which this node holds no share".to_owned(),
         };
@@ -85,9 +86,15 @@ fn elsewhere(Keys { quorum, share_state }: &Keys) -> Vec<Warning> {
         let predicate =
             format!("has retired this wallet for {name}, so its policy will not limit payments to that wallet");
         let message = format!("The operator of {member} {predicate}.");
-        let mut warning = Warning::new(WarningKind::RetiredElsewhere, message).stating(&member, &predicate).advise(
-            " If you agree with the move, run retirewallet. If that operator did not intend it, run freezewallet.",
-        );
+        let warning = Warning::new(WarningKind::RetiredElsewhere, message).stating(&member, &predicate);
+        // Only a member of the successor can retire a wallet for it.
+        let mut warning = if held.is_some() {
+            warning.advise(
+                " If you agree with the move, run retirewallet. If that operator did not intend it, run freezewallet.",
+            )
+        } else {
+            warning.advise(" If that operator did not intend it, run freezewallet.").with_step(None)
+        };
         (warning.members, warning.reported_by) = (vec![member.clone()], Some(member));
         warning.id = Some(successor.to_string());
         Some(warning)

@@ -117,7 +117,13 @@ fn is_stuck(node: &Node<'_>, wallet: &Choice<'_>) -> Result<bool, CliError> {
     let is_copy = |backup: &&EncryptedBackup| {
         force::fingerprint(&backup.summary) == quorum.fingerprint && backup.decrypt(std::io::sink()).is_ok()
     };
-    Ok(!can_sign && (quorum.restored.is_some() || quorum.behind) && wallet.sharings.iter().flatten().any(is_copy))
+    // Those members refuse the backup, and a repair in place keeps the policy and the passphrase.
+    let ahead = quorum.members.iter().filter(|member| member.online && member.epoch > Some(quorum.epoch));
+    let is_repairable = ahead.count() >= usize::from(quorum.threshold);
+    Ok(!can_sign
+        && !is_repairable
+        && (quorum.restored.is_some() || quorum.behind)
+        && wallet.sharings.iter().flatten().any(is_copy))
 }
 
 /// Erases a [stuck](is_stuck) share that cannot be forced in place.

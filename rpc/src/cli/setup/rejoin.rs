@@ -28,10 +28,14 @@ enum Need {
     Repair,
 }
 
+fn is_share_unusable(member: &Member) -> bool {
+    matches!(member.state, Some(MemberState::NoShare | MemberState::Locked))
+}
+
 fn need_of(quorum: &QuorumInfo) -> Option<Need> {
     let is_partner = |member: &&Member| {
         // A member that is behind gets on to its repair, whose failure names what is missing.
-        let has_share = quorum.behind || member.state != Some(MemberState::NoShare);
+        let has_share = quorum.behind || !is_share_unusable(member);
         member.is_self || (member.online && member.epoch == Some(quorum.epoch) && has_share)
     };
     let has_partners = quorum.members.iter().filter(is_partner).count() >= usize::from(quorum.threshold);
@@ -89,6 +93,10 @@ fn wait(node: &Node<'_>, waiting: &mut [Waiting<'_>], wallet_count: usize) -> Re
         for one in waiting.iter_mut() {
             let quorum = one.wallet.quorum()?;
             if let Some(need) = need_of(&quorum) {
+                if need == Need::Repair && quorum.restored == Some(Restored::Forced) {
+                    // Enough members have chosen this epoch, and each must agree to give up a later one.
+                    approve::answer_new(one.wallet, &["other"], &mut asked, &mut status)?;
+                }
                 lines.extend(one.advance(node, &quorum, need)?);
                 open.push((quorum.wallet, one.plausible_at.elapsed() > ERASED_AFTER));
             }
@@ -138,8 +146,11 @@ impl Waiting<'_> {
         let describe = |member: &&Member| match (member.online, member.epoch) {
             (false, _) => format!("{} is not connected", members.short(&member.peerid)),
             (true, None) => format!("{} reports no share", members.short(&member.peerid)),
-            (true, Some(epoch)) if member.state == Some(MemberState::NoShare) && need == Need::Partners => {
-                format!("{} has epoch {epoch}, but cannot use its share yet", members.short(&member.peerid))
+            (true, Some(epoch)) if is_share_unusable(member) && need == Need::Partners => {
+                format!(
+                    "{} has epoch {epoch}, but its share is locked or needs a repair",
+                    members.short(&member.peerid)
+                )
             }
             (true, Some(epoch)) => format!("{} has epoch {epoch}", members.short(&member.peerid)),
         };
@@ -167,6 +178,9 @@ impl Waiting<'_> {
                     "This member's share is out of date in \"{wallet}\", so the others must deal it a new one."
                 );
                 match self.request_repair(node, wallet)? {
+                    Some(failure) if quorum.restored == Some(Restored::Forced) => {
+                        vec![stale, format!("Not yet: {failure}")]
+                    }
                     Some(failure) => vec![stale, format!("Not yet: {failure}"), if_lost],
                     None => {
                         [stale].into_iter().chain(self.change.as_ref().map(|_| NEEDS_APPROVAL.to_owned())).collect()
