@@ -3,6 +3,7 @@
 //! Each member publishes the freezes that it has obeyed. That both confirms and relays them.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use tss_wallet::MemberId;
 
@@ -21,19 +22,58 @@ use crate::wire::version::Feature;
 
 /// Freezes the wallet here and tells the other members. An error means only that the freeze is not yet durable here.
 pub fn freeze(cx: Publishing<'_>, share_state: &EpochState, reason: &str) -> Result<(), StateError> {
-    // The time keeps the number above those of freezes that this member has lost in a restore.
-    // The number must also be new in the predecessors, to which the freeze spreads.
-    let latest = |share_state: &EpochState| share_state.freezes().record().latest(&cx.me());
-    let relatives = lineage::relatives(share_state.wallet(), cx.shares.all());
-    let of_predecessors = relatives.iter().filter(|other| other.is_predecessor).map(|other| latest(&other.share_state));
-    let number = of_predecessors.fold(latest(share_state), u64::max).saturating_add(1).max(cx.chain.now());
-    let freeze = Freeze::new(&share_state.wallet(), cx.peers.identity(), number, share_state.epoch(), reason);
-    obey(cx, share_state, cx.me(), freeze, cx.me());
-    commit(cx, share_state)
+    let (me, predecessors) = (cx.me(), predecessors(cx, share_state));
+    let latest = |share_state: &EpochState| share_state.freezes().record().latest(&me);
+    let issue = |share_state: &EpochState, number, reason: &str| {
+        let freeze = Freeze::new(&share_state.wallet(), cx.peers.identity(), number, share_state.epoch(), reason);
+        obey(cx, share_state, me, freeze, me);
+        commit(cx, share_state)
+    };
+
+    // A record holds one freeze for each author. One that this member has put on a predecessor itself is issued again, so that it
+    // outlasts the lifting of this one.
+    let mut separate = Vec::new();
+    for predecessor in &predecessors {
+        let own = predecessor.freezes().record().obeyed.remove(&me);
+        if let Some(own) = own.filter(|own| !own.is_lifted && own.freeze.number != latest(share_state)) {
+            separate.push((predecessor, own.freeze.reason));
+        }
+    }
+
+    // The number must also be new in the predecessors, to which the freeze spreads. The time keeps it above those of freezes that
+    // this member has lost in a restore.
+    let highest = predecessors.iter().map(|other| latest(other)).fold(latest(share_state), u64::max);
+    let number = highest.saturating_add(1).max(cx.chain.now());
+    let mut stored = issue(share_state, number, reason);
+    for (predecessor, reason) in separate {
+        stored = stored.and(issue(predecessor, number.saturating_add(1), &reason));
+    }
+    stored
 }
 
-/// Durably lifts every freeze on this member. Returns false if the wallet was not frozen.
+fn predecessors(cx: Publishing<'_>, share_state: &EpochState) -> Vec<Arc<EpochState>> {
+    let relatives = lineage::relatives(share_state.wallet(), cx.shares.all());
+    relatives.into_iter().filter(|other| other.is_predecessor).map(|other| other.share_state).collect()
+}
+
+/// Durably lifts every freeze on this member, also in the predecessors that only those freezes have stopped. Returns false if the
+/// wallet was not frozen.
 pub fn unfreeze(cx: Publishing<'_>, share_state: &EpochState) -> Result<bool, StateError> {
+    let record = share_state.freezes().record();
+    let is_inherited = |(author, freeze): (&MemberId, &Freeze)| {
+        record.obeyed.get(author).is_some_and(|here| !here.is_lifted && here.freeze.number == freeze.number)
+    };
+    // They come first, so the wallet still shows as frozen after a failure.
+    for predecessor in predecessors(cx, share_state) {
+        let theirs = predecessor.freezes().record();
+        if theirs.is_frozen() && theirs.in_force().all(is_inherited) {
+            lift(cx, &predecessor)?;
+        }
+    }
+    lift(cx, share_state)
+}
+
+fn lift(cx: Publishing<'_>, share_state: &EpochState) -> Result<bool, StateError> {
     if !share_state.freezes().lift()? {
         return Ok(false);
     }

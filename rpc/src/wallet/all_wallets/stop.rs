@@ -60,7 +60,9 @@ pub(super) async fn unfreezeallwallets(ctx: Ctx, _args: Args) -> Result<Progress
     let scope = Scope::load(&ctx, None).await?;
     let mut report = Report::default();
     for wallet in scope.remaining(Action::Unfreeze.into()).await? {
-        let result = scope.node.unfreeze(&wallet).await;
+        // Lifting its successor's freeze may have ended this one.
+        let is_frozen = Scope::load(&ctx, None).await?.remaining(Action::Unfreeze.into()).await?.contains(&wallet);
+        let result = if is_frozen { scope.node.unfreeze(&wallet).await } else { Ok(Vec::new()) };
         report.add(&wallet, result.map_err(Explained::from));
     }
     Ok(report.finish())

@@ -65,7 +65,11 @@ impl World {
     fn approve_until(&self, what: &str, is_done: impl Fn() -> bool) {
         until_true(what, DEADLINE, || {
             for node in self.quorum.members.iter().filter(|node| node.is_running()) {
-                for request in node.call("listpendingapprovals", json!([])).as_array().unwrap() {
+                // It fails on a node with neither a wallet nor an invitation.
+                let Ok(Value::Array(requests)) = node.rpc().try_call("listpendingapprovals", json!([])) else {
+                    continue;
+                };
+                for request in requests {
                     let _ = node.rpc().try_call("approvesigning", json!([request["id"]]));
                 }
             }
@@ -95,6 +99,7 @@ impl World {
 fn stops_changes_and_advice_cover_wallets_with_different_members() {
     let mut world = World::draw();
     a_stop_never_spreads_forward(&world);
+    a_lift_reaches_as_far_as_its_stop(&world);
     a_change_names_what_it_leaves_out(&world);
     the_advice_for_a_missing_code_ends_the_obstacle(&mut world);
     a_stolen_newcomers_stop_reaches_the_old_wallet_and_is_lifted_once(&world);
@@ -112,6 +117,28 @@ fn a_stop_never_spreads_forward(world: &World) {
         world.quorum.wallet(member, "old").call(advised, json!([]));
     }
     until_true("the advice has ended the freeze", DEADLINE, || world.health(0, "old")["can_sign"] == true);
+}
+
+fn a_lift_reaches_as_far_as_its_stop(world: &World) {
+    for stopped in [&["new"][..], &["old", "new"]] {
+        for wallet in stopped {
+            world.quorum.wallet(1, wallet).call("freezewallet", json!(["a drill"]));
+        }
+        world.await_frozen("old");
+        world.await_frozen("new");
+
+        world.quorum.wallet(1, "new").call("unfreezewallet", json!([]));
+        let warnings = quorum_info(&world.quorum.members[1], "old")["warning_details"].take();
+        let is_frozen = warnings.as_array().unwrap().iter().any(|warning| warning["type"] == "wallet_frozen");
+        assert_eq!(is_frozen, stopped.contains(&"old"), "{warnings}");
+
+        until_true("both wallets are open everywhere", DEADLINE, || {
+            for node in &world.quorum.members {
+                node.call("unfreezeallwallets", json!([]));
+            }
+            ["old", "new"].iter().all(|wallet| world.health(1, wallet)["ready"] == world.newcomer)
+        });
+    }
 }
 
 fn a_change_names_what_it_leaves_out(world: &World) {

@@ -121,7 +121,7 @@ fn inherit(
 
     let known = share_state.freezes().record();
     // A reporter can invent authors, so their number is bounded.
-    let is_full = known.in_force().count() >= 2 * usize::from(MAX_MEMBERS);
+    let is_full = known.in_force().count() >= 2 * MAX_MEMBERS;
     if is_suspended_there || share_state.excluded().contains(&author) {
         share_state.freezes().ignore(author, freeze.number);
     } else if !is_full {
