@@ -26,6 +26,8 @@ class Inputs:
         opened = [backup for backup in self._files.values() if backup and backup.key in keys]
         outcomes = recoveries(opened, has_passphrases).values()
         self.recoveries = [outcome for outcome in outcomes if outcome]
+        intact = recoveries([backup for backup in opened if backup.is_whole], has_passphrases).values()
+        self.intact_epochs = {(outcome.backup.wallet, outcome.backup.epoch) for outcome in intact if outcome}
         self.missing_keys = {key for recovery in self.recoveries for key in recovery.missing_keys}
         self.is_complete = bool(outcomes) and all(outcomes) and not self.missing_keys
         self.is_damaged = None in self._files.values() or not all(backup.is_whole for backup in opened)
@@ -67,6 +69,10 @@ def compare_check(life, inputs):
     sections = re.findall(r'(?m)^Wallet "(\w+)" on .*epoch (\d+).*\n((?:  .*\n)*)', said.output)
     enough = sorted((name, int(epoch)) for name, epoch, text in sections if "are enough" in text)
     allowed = sorted((backup.wallet, backup.epoch) for backup, _ in inputs.recoveries)
+
+    # Beside an epoch that needs a cut file, the check may show the latest intact one (if-keyless-is-gone.md).
+    if inputs.is_damaged:
+        enough = [each for each in enough if each in allowed or each not in inputs.intact_epochs]
 
     with life.checking("the check misjudges the shares"):
         expect(enough == allowed, f"the inputs recover {allowed}, but the check says {enough}:\n{said}")

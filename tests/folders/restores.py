@@ -25,6 +25,8 @@ def begin_restore(life, member, source, epochs, *force):
         "(?i)epoch": epoch,
         "The backup folder": life.copy(source.folder, f"{member.name}-restored"),
         "public key": member.key.public,
+        # A wallet that the folder lacks is left for later.
+        "^Choice": "4",
         "": "",
     }
     return Dialogue(member.setup_command("restore", *force), answers)

@@ -330,6 +330,9 @@ pub trait Wallets: Send + Sync {
     fn backup_settings(&self) -> Option<keyless_api::shares::BackupSettings> {
         None
     }
+
+    /// Looks at the backup folder, so that [`Self::backup_settings`] reports what is there now.
+    async fn check_backups(&self) {}
     /// Names this node and opens its co-signer port.
     async fn set_up_cosigner(&self, _request: SetupRequest) -> Result<()> {
         Err(RpcError::wallet(NO_SETUP_CODES))

@@ -125,6 +125,7 @@ pub(super) const METHODS: &[Declaration] = &[
 async fn getcosignerinfo(ctx: Ctx, _args: Args) -> Result<OwnInfo> {
     let wallets = ctx.wallets()?;
     let (info, setup) = (wallets.cosigner_info()?, wallets.setup_state());
+    wallets.check_backups().await;
     Ok(OwnInfo {
         name: wallets.member_label(&info.peerid).name,
         peerid: info.peerid,

@@ -65,7 +65,7 @@ impl Sources {
         for wallet in select_wallets(options, choose(&backups)).inspect_err(|_| warn(&sources.problems))? {
             let latest = &wallet.latest.summary;
             let own = Vec::from_iter(backups.iter().filter(|backup| backup.summary.wallet_id == latest.wallet_id));
-            let decrypted = sources.decrypt_chosen(&own, wants_keys);
+            let decrypted = sources.decrypt_chosen(&own, wants_keys, options.action == Action::Verify);
             sources.wallets.push((label(&wallet), decrypted));
         }
         Ok(sources)
@@ -124,13 +124,19 @@ impl Sources {
         opened
     }
 
-    /// Decrypts the chosen backups of one wallet. A damaged file gives way to the next best.
-    fn decrypt_chosen(&mut self, all: &[&EncryptedBackup], wants_keys: bool) -> Vec<Decrypted> {
+    /// Decrypts the chosen backups of one wallet. A damaged file gives way to the next best. With `checks_all`, the other files
+    /// are read too, because another operator's stale copy may need them one day.
+    fn decrypt_chosen(&mut self, all: &[&EncryptedBackup], wants_keys: bool, checks_all: bool) -> Vec<Decrypted> {
         let mut intact = all.to_vec();
         let mut contents: BTreeMap<&Path, Decrypted> = BTreeMap::new();
         loop {
             let chosen = chosen_files(all, &intact, wants_keys);
             let Some(backup) = chosen.iter().find(|backup| !contents.contains_key(backup.path.as_path())) else {
+                for unused in all.iter().filter(|backup| checks_all && !contents.contains_key(backup.path.as_path())) {
+                    if let Err(error) = unused.decrypt(io::sink()) {
+                        self.note(&unused.path, error);
+                    }
+                }
                 return chosen.iter().filter_map(|backup| contents.remove(backup.path.as_path())).collect();
             };
 

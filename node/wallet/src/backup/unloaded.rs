@@ -65,6 +65,14 @@ impl UnloadedBackups {
         Watched { since: Instant::now(), backup: Arc::new(backup) }
     }
 
+    /// Checks the folder now, so that [`Self::status`] reports what is there.
+    pub async fn look(&self) {
+        let backups = Vec::from_iter(self.by_name.lock().values().map(|watched| Arc::clone(&watched.backup)));
+        for backup in backups {
+            backup.look().await;
+        }
+    }
+
     /// The state of one share's backup, for `getcosignerinfo`.
     pub fn status(&self, wallet: String) -> UnloadedBackup {
         let backup = self.by_name.lock().get(&wallet).map(|watched| Arc::clone(&watched.backup));

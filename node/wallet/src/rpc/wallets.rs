@@ -273,6 +273,10 @@ impl Wallets for WalletManager {
         SetupState { code: self.setup().code().to_string(), listening: self.member.network().is_some() }
     }
 
+    async fn check_backups(&self) {
+        self.unloaded_backups.look().await;
+    }
+
     fn backup_settings(&self) -> Option<BackupSettings> {
         let unloaded = self.unloaded_shares().into_iter().map(|name| self.unloaded_backups.status(name));
         Some(target::settings(&self.node.options, unloaded.collect()))

@@ -2,7 +2,7 @@
 
 use keyless_api::all_wallets::{Action, Remaining};
 
-use super::{backup, from_folder, recover};
+use super::{backup, from_folder, member_wallets, recover};
 use crate::cli::CliError;
 use crate::cli::node::Node;
 use crate::cli::terminal::{choose, heading, say};
@@ -44,6 +44,18 @@ pub fn obtain(node: &Node<'_>) -> Result<(), CliError> {
     while let Some(row) = list(node)?.first() {
         heading("A wallet is missing");
         say(row.summary.as_deref().unwrap_or_default());
+        let present = member_wallets(node)?;
+        if row.action == Action::Restore && row.wallets.iter().all(|name| present.contains(name)) {
+            say(
+                "This node has another wallet of that name, so one operator's backup is from before the name was reused.",
+            );
+            say(&format!("Compare the wallets' fingerprints with the other operators: {}", node.command("-quorum")));
+            say(
+                "Whoever has the earlier wallet keeps its backup, and sets up a new data directory from a later copy, or by a repair.",
+            );
+            break;
+        }
+
         let remedies: &[(&str, Remedy)] = if row.action == Action::Recover { &FOR_PLACE } else { &FOR_SHARE };
         match choose("Choice", remedies)? {
             Remedy::Retry => recover::request_places(node, Value::Null)?,
