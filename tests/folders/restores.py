@@ -29,7 +29,8 @@ def begin_restore(life, member, source, epochs, *force):
         "^Choice": "4",
         "": "",
     }
-    return Dialogue(member.setup_command("restore", *force), answers)
+    # Without force, only a terminal gets the question about the policy, so that scripts keep working.
+    return Dialogue(member.setup_command("restore", *force), answers, on_terminal=not force)
 
 
 def restore(life, sources, epochs, *force, seconds=RESTORE_DEADLINE_S):
