@@ -118,9 +118,10 @@ impl Bridge {
                         "TRANSIENT" => new_key(),
                         text => BASE64.decode(text.replace('-', "+").replace('~', "/").as_bytes()).unwrap(),
                     };
-                    say(format!("SESSION STATUS RESULT=OK DESTINATION={}", encode(&key)));
                     let id = value(&line, "ID").to_owned();
-                    self.state.lock().unwrap().sessions.insert(id.clone(), key);
+                    // Before the answer, after which another connection may use the session.
+                    self.state.lock().unwrap().sessions.insert(id.clone(), key.clone());
+                    say(format!("SESSION STATUS RESULT=OK DESTINATION={}", encode(&key)));
                     session = Some(id);
                 }
                 ["STREAM", "ACCEPT"] => {
