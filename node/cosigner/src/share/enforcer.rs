@@ -220,11 +220,6 @@ impl PolicyEnforcer {
         self.state().policy.as_ref().is_some_and(|full| full.policy.test_acceptance)
     }
 
-    /// Whether the policy lacks `resign`.
-    pub fn asks_before_redirecting(&self) -> bool {
-        self.state().policy.as_ref().is_some_and(|full| !full.policy.resign)
-    }
-
     /// Whether the policy has `distinct_approver`.
     pub fn wants_distinct_approver(&self) -> bool {
         self.state().wants_distinct_approver()

@@ -23,7 +23,7 @@ pub(crate) enum Relation {
     Repeats,
     /// It may take the coins where they are free, but must not fail for them.
     SharesAddress,
-    /// Spending a coin would cancel that payment, about which a policy asks.
+    /// Spending a coin would cancel that payment. A policy asks about that, and a retry under its key would fail.
     Unrelated,
 }
 

@@ -169,9 +169,7 @@ impl Payer {
             preferences.avoided.extend(self.signer.coins_being_signed());
             preferences.avoided.extend(kept_for_retries(&self.ledger, &keys, &self.table));
             preferences.avoided.extend(abandoned::outputs(&self.ledger.lock()));
-            if keys.share_state.enforcer().asks_before_redirecting() {
-                preferences.avoided.extend(self.abandoned_coins(params, Relation::Unrelated));
-            }
+            preferences.avoided.extend(self.abandoned_coins(params, Relation::Unrelated));
             preferences.max_extra_ecdsa_inputs = Some(self.options.max_extra_ecdsa_inputs);
         }
         preferences
