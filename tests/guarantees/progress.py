@@ -189,7 +189,9 @@ def check_ending(company: Company, invoice: Invoice) -> None:
     draft = listings.drafts.get(request.txid)
     if not draft or not all(map(company.quorum.is_unspent, draft.spends)):
         return
-    if request.state == "paid" and not company.wait(lambda: invoice.is_made):
+    # A member with -walletbroadcast=0 holds its payment back, also if another member has refused a repeat of the call.
+    is_held = not company.members[request.coordinator].broadcasts and bool(invoice.signed)
+    if request.state == "paid" and not is_held and not company.wait(lambda: invoice.is_made):
         company.story.report(Violation(11, "paid-but-never-sent", f"{invoice} is listed as paid"))
     is_rejected = any(each.invoice == invoice.number for each in company.books.rejections)
     is_contested = any({*each.spends} & {*draft.spends} for each in listings.drafts.values() if each != draft)
