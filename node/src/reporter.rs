@@ -6,8 +6,8 @@ use std::time::Duration;
 use bitcoin::Txid;
 use keyless_console::Feed;
 use keyless_cosigner::env::Observer;
-use keyless_cosigner::schema::approval::Approval;
 use keyless_p2p::cosigners::Names;
+use keyless_signer::schema::approval::Approval;
 use keyless_wallet::approval_request;
 use tss_wallet::MemberId;
 

@@ -22,15 +22,17 @@ use bitcoin::Psbt;
 use bitcoin::hashes::Hash;
 use bitcoin::secp256k1::rand;
 use keyless_cosigner::EpochState;
-use keyless_cosigner::wire::refusal::Refusal;
 use keyless_cosigner::wire::{
     self, Blob, CoinChoice, Frame, InputKey, Message, OutputKey, SessionHeader, SignRequest, Subject,
 };
 use keyless_p2p::cosigners::{self, Carrier, Event, Events, Hello, Identity, Network, PeerId, public_key_of};
+use keyless_signer::wire::refusal::Refusal;
 use tokio::runtime::Runtime;
-use tss_wallet::sign::EcdsaMode;
-use tss_wallet::sign::NoncePool;
-use tss_wallet::{Epoch, MemberId, PartyIndex, SessionId, Signature, SigningIdentity, SigningSession, WalletDb};
+use tss_wallet::seal::SealKey;
+use tss_wallet::sign::{EcdsaMode, NoncePool};
+use tss_wallet::{
+    Epoch, KeyShare, MemberId, PartyIndex, SessionId, Signature, SigningIdentity, SigningSession, WalletDb,
+};
 
 pub use behaviour::Behaviour;
 use signing::params_of;
@@ -81,6 +83,12 @@ async fn connect_with(
 }
 
 impl Rogue {
+    /// The share on the member's disk, which the signer would hand to nobody.
+    fn share(&self) -> Option<Arc<KeyShare>> {
+        let key = SealKey::load(self.holding.secret().key_file()).ok()?;
+        self.holding.store().unlock(&key).ok().map(Arc::new)
+    }
+
     /// Takes the place of a member whose process has ended. `wallet` is one that it holds a share of.
     pub fn replace(member: &Daemon, wallet: &str) -> Self {
         let identity =
@@ -225,7 +233,7 @@ impl Rogue {
         before_share: &mut dyn FnMut(u16),
     ) -> Outcome {
         self.send(to, topic, 0, &Message::Sign(request.clone()));
-        let share = self.holding.share().expect("an open share");
+        let share = self.share().expect("an open share");
         let mut machine = SigningSession::start_in(
             request.mode,
             share,

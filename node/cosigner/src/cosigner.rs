@@ -4,6 +4,8 @@ use std::sync::{Arc, Weak};
 
 use bitcoin::{BlockHash, Network};
 use keyless_p2p::cosigners::{Carrier, Events};
+use keyless_signer::policy::approvals::AnswerError;
+use keyless_signer::schema::approval::{Answer, Approval};
 use parking_lot::Mutex;
 use tokio::task::AbortHandle;
 use tss_wallet::{MemberId, SessionId, SigningIdentity, WalletId};
@@ -19,18 +21,15 @@ use crate::context::parts::{
 use crate::context::shutdown::Shutdown;
 use crate::env::{Chain, Environment};
 use crate::protocol::displaced;
-use crate::router;
-use crate::router::Router;
-use crate::schema::approval::{Answer, Approval};
+use crate::router::{self, Router};
 use crate::session::admission::limits::Limits;
 use crate::session::messenger::Messenger;
 use crate::session::table::{SessionInfo, SessionKind};
-use crate::share::approvals::AnswerError;
-use crate::share::approvals::latest::LatestRequests;
 use crate::share::changes::Changes;
 use crate::share::deferred::DeferredTransactions;
 use crate::share::epoch::EpochState;
 use crate::share::journal::JournalFile;
+use crate::share::latest_approvals::LatestRequests;
 use crate::share::registry::Shares;
 use crate::wire::{Message, SessionHeader};
 

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use keyless_p2p::cosigners::memory::Hub;
 use keyless_p2p::cosigners::{Identity, IdentityError};
+use keyless_signer::error::state::StateError;
 use tss_wallet::{MemberId, SigningIdentity};
 
 use crate::context::config::{CosignerConfig, Layout, MembershipConfig};
@@ -19,7 +20,6 @@ use crate::cosigner::Cosigner;
 use crate::env::Environment;
 use crate::env::chain::Chain;
 use crate::error::QuorumError;
-use crate::error::state::StateError;
 use crate::protocol::keygen;
 use crate::share::epoch::EpochState;
 use crate::wire::Invitation;

@@ -12,9 +12,6 @@
 //!
 //! `clippy.toml` bars the other clocks, sleeps, threads and generators in this crate and in `keyless-wallet`.
 
-pub mod caller;
-pub mod chain;
-pub mod entropy;
 mod observer;
 mod spawner;
 mod store;
@@ -22,7 +19,7 @@ mod tracked;
 
 use std::sync::Arc;
 
-pub use tokio::time::{Instant, sleep};
+pub use keyless_signer::env::{Instant, caller, chain, entropy, sleep};
 
 pub use self::chain::Chain;
 pub use self::observer::{Observer, Unobserved};

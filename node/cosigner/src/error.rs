@@ -1,19 +1,15 @@
 //! User-facing errors of quorum operations. They always say which members are responsible, and why.
 
 mod ceremony;
-pub mod facts;
 mod missing;
-pub mod reject_code;
 mod released;
-pub mod state;
 
 use bitcoin::OutPoint;
+use keyless_signer::error::state::StateError;
+use keyless_signer::wire::course::Ending;
+use keyless_signer::wire::refusal::Refusal;
 use tss_wallet::SessionId;
 use tss_wallet::text::escape_controls;
-
-use crate::error::state::StateError;
-use crate::wire::course::Ending;
-use crate::wire::refusal::Refusal;
 
 pub use self::ceremony::{CeremonyFailure, Obstacle};
 pub use self::missing::{Absence, Missing, MissingList};

@@ -13,11 +13,11 @@ mod warnings;
 
 use bitcoin::hashes::Hash;
 use bitcoin::{BlockHash, OutPoint, Txid};
+use keyless_signer::wire::counter::{CounterValue, SignedCounter};
 use tss_wallet::wallet::keychain::{AddressType, Branch, ChainId};
 use tss_wallet::{Epoch, MemberId, PublicKeys, SigningIdentity};
 
 use crate::wire::Invitation;
-use crate::wire::counter::{CounterValue, SignedCounter};
 
 const CHAIN: ChainId = ChainId::new(AddressType::Bech32, Branch::Change);
 

@@ -8,14 +8,12 @@
 //! | --- | --- |
 //! | [`timeouts`] | every duration, and how they relate |
 //! | [`wire`] | every message and payload |
-//! | [`lifecycle`] | the states of a request, and the events that change them |
 //! | [`error`] | why an operation failed, and which members were missing |
 //! | [`schema`] | every stored key and row |
 //! | [`env`](mod@env) | the seams: clock, spawner, chain, store, entropy, observer |
 //! | [`session`] | the session table, channels, retransmission, admission control |
 //! | [`share`] | each wallet's state: share, policy, audit log, approvals, bans, leases, reservations, facts |
 //! | [`context`] | the co-signer's state, and the sets of its parts that the protocols take |
-//! | [`validate`] | the checks of a transaction, and the facts for a policy decision |
 //! | [`protocol`] | signing, key generation, resharing, key import, address leases, idempotency, rollback detection, replication, gossip |
 //! | `router` | the event loop: dispatch and the maintenance tick |
 //! | `cosigner` | the public handle, [`Cosigner`] |
@@ -30,14 +28,12 @@ pub mod env;
 pub mod error;
 #[cfg(test)]
 mod golden;
-pub mod lifecycle;
 pub mod protocol;
 mod router;
 pub mod schema;
 pub mod session;
 pub mod share;
 pub mod timeouts;
-pub mod validate;
 pub mod wire;
 
 pub use self::context::config::{CosignerConfig, Layout, MembershipConfig};
@@ -46,4 +42,4 @@ pub use self::context::locks::Lock;
 pub use self::cosigner::Cosigner;
 pub use self::error::QuorumError;
 pub use self::share::epoch::EpochState;
-pub use self::wire::refusal::peer_name;
+pub use keyless_signer::wire::refusal::peer_name;

@@ -7,6 +7,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Weak};
 
 use keyless_p2p::cosigners::{Event, Events, PeerId, public_key_of};
+use keyless_signer::schema::rows;
+use keyless_signer::wire::refusal::Refusal;
 use parking_lot::Mutex;
 use tss_wallet::{MemberId, SessionId};
 
@@ -21,13 +23,10 @@ use crate::protocol::{
     address_lease, displaced, idempotency, keygen, policy_change, replication, reshare, rollback, status, suspension,
     treasury_keys, warnings,
 };
-use crate::schema::rows;
 use crate::session::admission::rate::{CountedBytes, RateLimit, SPARE_BYTES};
 use crate::session::admission::{Admission, RequestSlot, is_gossip};
 use crate::timeouts::MAINTENANCE_INTERVAL;
-use crate::wire;
-use crate::wire::refusal::Refusal;
-use crate::wire::{Frame, Message, SessionHeader};
+use crate::wire::{self, Frame, Message, SessionHeader};
 
 /// Members also compare epochs, facts and address high-water marks once in this many maintenance ticks.
 const COMPARE_EVERY: u32 = 10;

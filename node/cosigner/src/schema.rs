@@ -1,8 +1,3 @@
 //! What a co-signer stores beside its share: the keys, the row types, and how rows are read. The golden-byte tests pin them.
 
 pub mod accusation;
-pub mod approval;
-pub mod counter;
-pub mod keys;
-pub mod records;
-pub mod rows;

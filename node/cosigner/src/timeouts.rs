@@ -6,6 +6,8 @@
 
 use std::time::Duration;
 
+use keyless_signer::timeouts::APPROVAL_ABANDONED;
+
 /// Client libraries give up after 10 to 30 s.
 pub const DEFAULT_SIGNING_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -112,14 +114,11 @@ pub const PER_ACTIVE_SESSION: Duration = Duration::from_millis(15);
 pub const MAX_SIGNING_TIMEOUT: Duration = Duration::from_secs(100);
 /// The longest life of a signing session, transfer time included.
 pub const MAX_SIGNING_SESSION: Duration = Duration::from_secs(15 * 60);
-/// Poll interval while waiting for a recently broadcast parent transaction to arrive.
-pub const PARENT_POLL: Duration = Duration::from_millis(40);
 /// How long peers have to report this member's counter. Shorter than a coordinator's timeout for a reply.
 pub const COUNTER_REPLY: Timeout = Timeout::new(1_000, 2);
 /// How long a nonce that was made on request waits for its signing request. The wait starts again while a large frame of the
 /// coordinator is arriving, up to the maximum age.
 pub const NONCE_LIFETIME: Timeout = Timeout::new(6_000, 5);
-pub const MAX_NONCE_AGE: Duration = Duration::from_secs(120);
 
 // Operator approval
 
@@ -128,11 +127,6 @@ pub const APPROVAL_POLL: Duration = Duration::from_secs(3);
 pub const OWN_APPROVAL_POLL: Duration = Duration::from_millis(250);
 /// The minimum time between two rounds of polling all members.
 pub const MIN_APPROVAL_POLL: Duration = Duration::from_millis(500);
-/// A signing request that has not been repeated for this long counts as abandoned: a waiting coordinator polls every
-/// few seconds.
-pub const APPROVAL_ABANDONED: Duration = Duration::from_secs(60);
-/// How long before an identical refusal of the same transaction is logged again.
-pub const REFUSAL_LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 // Reservations of coins and idempotency keys
 

@@ -1,17 +1,10 @@
 //! The messages of the co-signer wire protocol.
 
 pub mod acknowledgement;
-pub mod approval;
-mod blob;
-pub mod consent;
 pub mod contributions;
-pub mod counter;
-pub mod course;
 mod error;
 pub mod extension;
-pub mod facts;
 mod frame;
-pub mod freeze;
 #[cfg(any(fuzzing, clippy))]
 pub mod fuzz;
 pub mod idempotency;
@@ -19,39 +12,39 @@ pub mod imports;
 pub mod older_ceremonies;
 pub mod protocol13;
 pub(crate) mod public_keys;
-pub mod refusal;
+pub mod referral;
 pub mod replication;
-pub mod script_input;
 pub mod version;
-pub mod warnings;
 
 use bitcoin::BlockHash;
+use keyless_signer::wire::approval::{Provenance, SignedApproval};
+use keyless_signer::wire::blob::few;
+use keyless_signer::wire::consent::Consent;
+use keyless_signer::wire::counter::SignedCounter;
+use keyless_signer::wire::idempotency::GossipedPayment;
+use keyless_signer::wire::refusal::Refusal;
 use serde::{Deserialize, Serialize};
-use tss_wallet::keys::ImportedKeyRef;
 use tss_wallet::keys::fallback::{Fallback, FallbackTerms};
 use tss_wallet::sign::EcdsaMode;
 use tss_wallet::wallet::keychain::{ChainId, KeyId};
 use tss_wallet::{Epoch, MemberId, SessionId, WalletId};
 
 use crate::wire::acknowledgement::Acknowledgements;
-use crate::wire::approval::{Delegated, Provenance, Referral, SignedApproval};
-use crate::wire::blob::few;
-use crate::wire::consent::Consent;
 use crate::wire::contributions::Contributions;
-use crate::wire::counter::SignedCounter;
 use crate::wire::extension::Notice;
-use crate::wire::idempotency::{GossipedPayment, KeyAnswer, KeyRequest};
+use crate::wire::idempotency::{KeyAnswer, KeyRequest};
 use crate::wire::imports::ProposedImports;
-use crate::wire::refusal::Refusal;
-use crate::wire::script_input::ScriptInput;
+use crate::wire::referral::{Delegated, Referral};
 use crate::wire::version::Feature;
 
-pub use crate::wire::blob::Blob;
-pub(crate) use crate::wire::blob::at_most;
 pub use crate::wire::error::WireError;
 pub use crate::wire::frame::{
     Frame, NO_WALLET, SessionHeader, decode, encode, head_of, open, open_first, open_with_head, seal,
 };
+pub use keyless_signer::wire::blob::Blob;
+pub(crate) use keyless_signer::wire::blob::at_most;
+pub use keyless_signer::wire::lease::LeaseRange;
+pub use keyless_signer::wire::subject::{InputKey, OutputKey, Subject};
 
 /// The newest version of the frames and messages. Only members that speak it take part in ceremonies.
 pub const PROTOCOL_VERSION: u32 = version::NEWEST_PROTOCOL as u32;
@@ -79,73 +72,17 @@ pub struct Invitation {
     pub fallback: Option<Fallback>,
 }
 
+/// The feature without which a member cannot read this subject.
+pub const fn required_feature(subject: &Subject) -> Option<Feature> {
+    match subject {
+        Subject::Transaction { .. } | Subject::Message { .. } => None,
+        Subject::Scripts { .. } | Subject::ImportedKeyMessage { .. } => Some(Feature::AnyScript),
+    }
+}
+
 impl Invitation {
     pub fn terms(&self) -> Option<&FallbackTerms> {
         self.fallback.as_ref().map(Fallback::terms)
-    }
-}
-
-/// A range of address indexes on one derivation chain, requested by one coordinator.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LeaseRange {
-    pub chain: ChainId,
-    pub first: u32,
-    pub count: u32,
-}
-
-/// The key that a transaction input is claimed to belong to.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct InputKey {
-    pub input: u32,
-    pub key: KeyId,
-    /// The sighash type byte; 0 is the taproot default.
-    pub sighash: u8,
-}
-
-/// The key that a change output is claimed to pay to.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct OutputKey {
-    pub output: u32,
-    pub key: KeyId,
-}
-
-/// What is to be signed: always the full transaction or message, never a hash.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Subject {
-    /// A PSBT with the transaction and the outputs that it spends. `inputs` lists all inputs that the wallet must sign;
-    /// this chunk signs `count` of them, starting at `first`.
-    Transaction { psbt: Blob, inputs: Vec<InputKey>, change: Vec<OutputKey>, first: u32, count: u32 },
-    /// A text for `signmessage`.
-    Message { text: String, key: KeyId },
-    /// Like `Transaction`, for any key of the wallet in any script. The PSBT's inputs carry the scripts, and `inputs` has one
-    /// entry for each signature.
-    Scripts {
-        psbt: Blob,
-        #[serde(deserialize_with = "few")]
-        inputs: Vec<ScriptInput>,
-        change: Vec<OutputKey>,
-        first: u32,
-        count: u32,
-    },
-    /// A text for `signmessage`, by the P2PKH address of an imported key in this encoding.
-    ImportedKeyMessage { text: String, key: ImportedKeyRef, compressed: bool },
-}
-
-impl Subject {
-    /// The serialized PSBT. `None` for a message.
-    pub fn psbt(&self) -> Option<&[u8]> {
-        match self {
-            Self::Transaction { psbt, .. } | Self::Scripts { psbt, .. } => Some(&psbt.0),
-            Self::Message { .. } | Self::ImportedKeyMessage { .. } => None,
-        }
-    }
-
-    /// The feature without which a member cannot read this subject.
-    pub const fn required_feature(&self) -> Option<Feature> {
-        match self {
-            Self::Transaction { .. } | Self::Message { .. } => None,
-            Self::Scripts { .. } | Self::ImportedKeyMessage { .. } => Some(Feature::AnyScript),
-        }
     }
 }
 

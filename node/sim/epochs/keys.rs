@@ -5,7 +5,7 @@ use std::ops::{BitAnd, BitOr, Sub};
 use std::sync::LazyLock;
 
 use keyless_cosigner::protocol::epochs::succession::EpochKeys;
-use keyless_cosigner::share::removals::rules::EpochMembers;
+use keyless_signer::state::removals::rules::EpochMembers;
 use tss_wallet::Epoch;
 
 pub type Member = usize;

@@ -1,7 +1,7 @@
 //! An honest member's stored state. Each method follows the named part of the co-signer, and leaves the decisions to its functions.
 
 use keyless_cosigner::protocol::epochs::succession::{self, EpochKeys};
-use keyless_cosigner::share::removals::rules::{Removals, revived};
+use keyless_signer::state::removals::rules::{Removals, revived};
 use tss_wallet::Epoch;
 
 use crate::keys::{Keys, Member, NODES, Set};

@@ -1,7 +1,7 @@
 //! Every step that is possible in a state.
 
 use keyless_cosigner::protocol::epochs::succession::enough;
-use keyless_cosigner::share::removals::rules::ends_standby;
+use keyless_signer::state::removals::rules::ends_standby;
 use tss_wallet::Epoch;
 
 use crate::keys::{Keys, Member, Roster, Set};

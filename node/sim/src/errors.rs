@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 use std::error::Error;
 use std::fmt::Display;
 
-use keyless_cosigner::error::state::StateError;
 use keyless_cosigner::error::{Absence, CeremonyFailure, Missing, Obstacle};
-use keyless_cosigner::wire::refusal::Refusal;
 use keyless_cosigner::{QuorumError, peer_name};
 use keyless_rpc::error::RpcError;
+use keyless_signer::error::state::StateError;
+use keyless_signer::wire::refusal::Refusal;
 use keyless_wallet::errors::{
     BumpError, ContainerError, CreateError, DatabaseError, DeleteError, FundingError, ImportError, LoadError,
     MembershipError, PaymentError, PoolError, RepairError, RestoreError, SendError, SignError, SigningError,

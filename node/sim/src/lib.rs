@@ -18,6 +18,7 @@ pub mod runtime;
 pub mod seeds;
 pub mod stored_quorum;
 pub mod sweep;
+pub mod theft;
 
 pub use keyless_sim_macros::test;
 pub use runtime::spawn;

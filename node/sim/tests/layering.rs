@@ -87,5 +87,13 @@ fn cosigner_depends_on_neither_the_kernel_nor_rpc_and_nothing_ships_the_simulati
         manifest.split("[dev-dependencies]").next().unwrap().to_owned()
     };
     assert!(["keyless-kernel", "keyless-rpc"].iter().all(|barred| !dependencies("cosigner").contains(barred)));
-    assert!(["cosigner", "wallet", "."].iter().all(|name| !dependencies(name).contains("keyless-sim")));
+    assert!(
+        ["keyless-kernel", "keyless-rpc", "keyless-p2p"].iter().all(|barred| !dependencies("signer").contains(barred))
+    );
+    assert!(["signer", "cosigner", "wallet", "."].iter().all(|name| !dependencies(name).contains("keyless-sim")));
+}
+
+#[test]
+fn signer_modules_import_only_lower_layers() {
+    assert_eq!(violations("signer"), Vec::<String>::new());
 }

@@ -251,7 +251,7 @@ impl AddressPool {
     /// Extends a used-up hardened range into the keys that were dealt ahead. As in Core, a locked wallet does not.
     fn top_up_imported(&self, kind: AddressType, change: bool) -> Result<(), DatabaseError> {
         let is_used_up = self.ledger.lock().is_import_used_up(kind, change);
-        if is_used_up && self.quorum.keys().is_some_and(|keys| keys.share_state.share().is_some()) {
+        if is_used_up && self.quorum.keys().is_some_and(|keys| !keys.share_state.is_locked()) {
             self.ledger.lock().extend_imported(self.options.keypool)?;
         }
         Ok(())

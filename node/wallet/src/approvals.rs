@@ -2,14 +2,15 @@
 
 use bitcoin::hex::FromHex;
 use keyless_cosigner::env::caller;
-use keyless_cosigner::protocol::requests::{self, record, rejections, versions};
+use keyless_cosigner::protocol::requests::{self, answers};
 use keyless_cosigner::protocol::rollback;
-use keyless_cosigner::protocol::signing::gate;
-use keyless_cosigner::schema::approval::{Answer, Concern};
-use keyless_cosigner::share::approvals::AnswerError;
-use keyless_cosigner::wire::course::Ending;
 use keyless_cosigner::wire::{Message, SessionHeader};
 use keyless_cosigner::{Cosigner, EpochState, peer_name};
+use keyless_signer::gate;
+use keyless_signer::policy::approvals::AnswerError;
+use keyless_signer::records::{record, rejections, versions};
+use keyless_signer::schema::approval::{Answer, Concern};
+use keyless_signer::wire::course::Ending;
 use tss_wallet::{MemberId, SessionId};
 
 use crate::database::DatabaseError;
@@ -90,7 +91,7 @@ pub(crate) fn answer_for_share(
     for (cosigner, share_state) in local_cosigners(keys) {
         let mut known = Vec::new();
         if *answer == Answer::Approved {
-            known = rejections::to_overrule(cosigner.signer(), &share_state, &request);
+            known = rejections::to_overrule(&cosigner.signer(), &share_state, &request);
             // Among embedded co-signers, every rejection is the one operator's own. An operator who takes one back knows of it too.
             if !matches!(keys.quorum, Quorum::Embedded(_))
                 && rejections::own(cosigner.me(), &share_state, &request, now).is_none()
@@ -172,12 +173,12 @@ fn is_in_ledger(ledger: &SharedLedger, share_state: &EpochState, request: &[u8; 
 fn prepare_approval(cosigner: &Cosigner, share_state: &EpochState, request: &[u8; 32]) -> Result<(), ApprovalError> {
     let Some((question, _)) = share_state.enforcer().approval(request) else { return Ok(()) };
     let cx = cosigner.signer();
-    let others = gate::other_approvers(cx, share_state, request).unwrap_or_default();
+    let others = gate::other_approvers(&cx, share_state, request).unwrap_or_default();
     if let Some(user) = share_state.enforcer().repeated_approver(&others) {
         return Err(ApprovalError::SameApprover(user));
     }
     if let Some(version) = question.version() {
-        versions::note_approved(cx, cosigner.publishing(), share_state, request, &version)
+        answers::note_approved(cx, cosigner.publishing(), share_state, request, &version)
             .map_err(DatabaseError::from)?;
     }
     Ok(())

@@ -27,11 +27,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use keyless_cosigner::env::Environment;
-use keyless_cosigner::error::state::StateError;
 use keyless_cosigner::protocol::warnings::publish_copies;
 use keyless_cosigner::share::directory;
 use keyless_durable as durable;
 use keyless_rpc::wallet::backend::BackupStatus;
+use keyless_signer::error::state::StateError;
 use tss_wallet::wallet::storage::StorageError;
 
 use crate::backup::original::Original;

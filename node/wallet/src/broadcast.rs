@@ -12,10 +12,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bitcoin::{Transaction, Txid};
 use keyless_cosigner::env::entropy;
-use keyless_cosigner::error::reject_code::RejectCode;
 use keyless_cosigner::protocol::replication;
 use keyless_cosigner::share::deferred::Awaited;
 use keyless_rpc::wallet::backend::SendNote;
+use keyless_signer::error::reject_code::RejectCode;
 use tokio::sync::Notify;
 use tss_wallet::wallet::Wallet;
 use tss_wallet::wallet::feed::SendNote as LedgerNote;

@@ -2,9 +2,9 @@
 
 use std::path::PathBuf;
 
-use keyless_cosigner::error::facts::FactError;
-use keyless_cosigner::error::state::StateError;
-use keyless_cosigner::share::approvals::AnswerError;
+use keyless_signer::error::facts::FactError;
+use keyless_signer::error::state::StateError;
+use keyless_signer::policy::approvals::AnswerError;
 use tss_wallet::audit::AuditError;
 use tss_wallet::store::{StoreError, reports_full_disk};
 use tss_wallet::wallet::WalletError;

@@ -5,9 +5,9 @@
 pub(crate) mod spent;
 
 use bitcoin::{Address, Amount};
-use keyless_cosigner::schema::rows;
 use keyless_rpc::wallet::backend::{FallbackExport, FallbackInfo, Warning, WarningKind};
 use keyless_rpc::wallet::utc_time;
+use keyless_signer::schema::rows;
 use tss_wallet::keys::fallback::FallbackTerms;
 use tss_wallet::store::{Batch, Sync};
 use tss_wallet::wallet::Wallet;

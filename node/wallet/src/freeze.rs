@@ -5,14 +5,13 @@ use std::sync::Arc;
 use keyless_cosigner::protocol::freeze;
 use keyless_cosigner::protocol::requests::handover;
 use keyless_cosigner::protocol::warnings::outdated_members;
-use keyless_cosigner::wire::refusal::peer_name;
 use keyless_cosigner::{Cosigner, EpochState};
+use keyless_signer::wire::refusal::peer_name;
 
 use crate::database::DatabaseError;
 use crate::lineage::Lineage;
 use crate::quorum::{Keys, Quorum};
-use crate::releases;
-use crate::warnings;
+use crate::{releases, warnings};
 
 /// The members that this node's operator runs, its own first.
 fn local_members(keys: &Keys) -> Vec<(&Arc<Cosigner>, Arc<EpochState>)> {

@@ -8,9 +8,9 @@ pub(crate) mod members;
 pub(crate) mod rules;
 
 use keyless_cosigner::Cosigner;
-use keyless_cosigner::wire::refusal::peer_name;
 use keyless_p2p::cosigners::peer_id_of;
 use keyless_rpc::wallet::backend::{Health, HealthReason, HealthState, MemberState};
+use keyless_signer::wire::refusal::peer_name;
 use tss_wallet::MemberId;
 use tss_wallet::store::WriteFailure;
 

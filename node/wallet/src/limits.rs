@@ -2,10 +2,10 @@
 
 use keyless_cosigner::peer_name;
 use keyless_cosigner::protocol::replication::quota::{self, LabelQuota};
-use keyless_cosigner::share::leases::MAX_UNUSED;
-use keyless_cosigner::share::warnings::reports;
-use keyless_cosigner::wire::warnings::UnpaidAddresses;
 use keyless_rpc::wallet::backend::{Warning, WarningKind};
+use keyless_signer::state::leases::MAX_UNUSED;
+use keyless_signer::state::replica::reports;
+use keyless_signer::wire::warnings::UnpaidAddresses;
 use tss_wallet::MemberId;
 
 use crate::address_pool::AddressPool;

@@ -8,8 +8,8 @@ use std::sync::{Arc, Weak};
 use keyless_cosigner::EpochState;
 use keyless_cosigner::protocol::lineage;
 use keyless_cosigner::protocol::requests::handover;
-use keyless_cosigner::share::warnings::reports;
-use keyless_cosigner::wire::warnings::RetiredFor;
+use keyless_signer::state::replica::reports;
+use keyless_signer::wire::warnings::RetiredFor;
 use parking_lot::Mutex;
 use tss_wallet::WalletId;
 

@@ -3,10 +3,10 @@
 //! Owns the record of whether a member was ever restored by force, and of how many addresses it watches for that reason.
 
 use keyless_cosigner::EpochState;
-use keyless_cosigner::error::state::StateError;
 use keyless_cosigner::protocol::reshare::restore;
-use keyless_cosigner::schema::rows;
-use keyless_cosigner::share::leases::MAX_UNUSED;
+use keyless_signer::error::state::StateError;
+use keyless_signer::schema::rows;
+use keyless_signer::state::leases::MAX_UNUSED;
 use serde::{Deserialize, Serialize};
 use tss_wallet::Family;
 use tss_wallet::store::{Batch, Sync};

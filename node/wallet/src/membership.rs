@@ -8,9 +8,9 @@ use keyless_cosigner::protocol::reshare::{change, removal};
 use keyless_cosigner::protocol::suspension;
 use keyless_cosigner::share::changes::{Completed, Goal};
 use keyless_cosigner::share::leavers::Leavers;
-use keyless_cosigner::wire::refusal::peer_name;
 use keyless_cosigner::{Cosigner, QuorumError};
 use keyless_rpc::wallet::backend::{Redealt, ReplacementRequest};
+use keyless_signer::wire::refusal::peer_name;
 use tss_wallet::{MemberId, Roster, RosterError, Split};
 
 use crate::backup::last_backup;

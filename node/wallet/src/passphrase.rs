@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use keyless_cosigner::EpochState;
 use keyless_cosigner::env::{Environment, sleep};
-use keyless_cosigner::error::state::StateError;
 use keyless_cosigner::protocol::reshare;
 use keyless_rpc::wallet::backend::Encryption;
+use keyless_signer::error::state::StateError;
 use parking_lot::Mutex;
 use tss_wallet::seal::passphrase_readings;
 
@@ -75,7 +75,7 @@ impl Passphrase {
         let Some(keys) = self.quorum.keys().filter(|keys| keys.share_state.secret().is_encrypted()) else {
             return Encryption::None;
         };
-        if keys.share_state.share().is_none() {
+        if keys.share_state.is_locked() {
             return Encryption::Locked;
         }
         Encryption::Unlocked { until: self.relock.lock().until }
@@ -107,7 +107,7 @@ impl Passphrase {
 
     /// Unlocks a locked share with the first file that holds its passphrase, until [`Self::lock`]. Returns warnings.
     pub(crate) fn unlock_from(&self, files: &[PassphraseFile]) -> Vec<String> {
-        let is_locked = |keys: &Keys| !files.is_empty() && keys.share_state.share().is_none();
+        let is_locked = |keys: &Keys| !files.is_empty() && keys.share_state.is_locked();
         let Some(Keys { share_state, .. }) = self.quorum.keys().filter(is_locked) else { return Vec::new() };
         let mut warnings = Vec::new();
         for file in files {
@@ -174,7 +174,7 @@ impl Passphrase {
         }
         *relock = Relock { until: 0, generation: relock.generation + 1, from_file: false };
         // Loop, because a reshare may have replaced the share meanwhile.
-        let is_open = |share_state: &EpochState| share_state.secret().is_encrypted() && share_state.share().is_some();
+        let is_open = |share_state: &EpochState| share_state.secret().is_encrypted() && !share_state.is_locked();
         while let Some(keys) = self.quorum.keys().filter(|keys| is_open(&keys.share_state)) {
             keys.share_state.secret().lock();
         }

@@ -10,14 +10,16 @@ use bitcoin::hex::DisplayHex;
 use bitcoin::{Amount, Psbt, ScriptBuf};
 use keyless_cosigner::protocol::signing::authorize;
 use keyless_cosigner::protocol::{policy_change, rollback};
-use keyless_cosigner::share::descriptors::{self, DescriptorError, MAX_DESCRIPTORS};
-use keyless_cosigner::validate::{facts, request};
-use keyless_cosigner::wire::refusal::{Refusal, peer_name};
 use keyless_cosigner::{Cosigner, EpochState};
 use keyless_durable as durable;
 use keyless_rpc::json::Value;
 use keyless_rpc::wallet::backend::{AuditCheck, AuditEntry, Payment, PolicyAnswer};
 use keyless_rpc::wallet::{audit, full_policy_text};
+use keyless_signer::gate;
+use keyless_signer::policy::descriptors::{self, DescriptorError, MAX_DESCRIPTORS};
+use keyless_signer::validate::checked::Checked;
+use keyless_signer::validate::{facts, request};
+use keyless_signer::wire::refusal::{Refusal, peer_name};
 use tss_wallet::MemberId;
 use tss_wallet::audit::{Exported, Head};
 use tss_wallet::policy::{FullPolicy, Verdict};
@@ -128,12 +130,8 @@ impl PolicyControl {
         let keys = self.quorum.signing_keys()?;
         let cosigner = keys.quorum.core();
         let subject = self.signer.psbt_subject(&psbt)?;
-        let marks = keys.share_state.leases().high_water_marks();
-        let view = match coordinator.filter(|member| *member != cosigner.me()) {
-            Some(member) => facts::asked_by(member, cosigner.chain().as_ref(), &keys.share_state, &marks),
-            None => facts::own(cosigner.chain().as_ref(), &keys.share_state, &marks),
-        };
-        let checked = request::check(view, &subject, None);
+        let coordinator = coordinator.unwrap_or_else(|| cosigner.me());
+        let checked = Checked::new(cosigner.chain().as_ref(), &keys.share_state, coordinator, &subject, None);
         let loses_change =
             checked.as_ref().is_ok_and(|checked| checked.spends_registered && checked.descriptor.is_none());
         let mut answer = PolicyAnswer { txid: Some(psbt.unsigned_tx.compute_txid()), ..PolicyAnswer::default() };
@@ -146,13 +144,7 @@ impl PolicyControl {
                 answer.fee = spend.fee;
             }
             answer.change = checked.change;
-            authorize::dry_run(
-                cosigner.signer(),
-                &keys.share_state,
-                coordinator.unwrap_or_else(|| cosigner.me()),
-                &checked,
-            )
-            .await
+            authorize::dry_run(cosigner.signer(), &keys.share_state, coordinator, &checked).await
         }
         .await;
         let approvers = verdict.as_ref().map(|(_, approvers)| approvers.clone()).unwrap_or_default();
@@ -166,8 +158,7 @@ impl PolicyControl {
             Err(refusal) => ("refuse", None, Some(refusal)),
         };
         decision.clone_into(&mut answer.decision);
-        let unconfirmed =
-            || rollback::policy_concern(cosigner.me(), &keys.share_state).map(|concern| concern.to_string());
+        let unconfirmed = || gate::policy_concern(cosigner.me(), &keys.share_state).map(|concern| concern.to_string());
         let hint = if loses_change { CHANGE_COUNTS_AS_PAYMENT } else { "" };
         answer.rule = rule;
         answer.reason = reason.map(|reason| format!("{reason}{hint}")).or_else(unconfirmed);

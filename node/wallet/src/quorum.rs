@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use bitcoin::Script;
 use keyless_cosigner::embedded::Embedded;
-use keyless_cosigner::protocol::retirement::successor_scripts;
 use keyless_cosigner::{Cosigner, EpochState, QuorumError};
 use keyless_p2p::cosigners::{PeerId, public_key_of};
+use keyless_signer::gate::successor::successor_scripts;
 use parking_lot::{Mutex, MutexGuard};
 use tss_wallet::{Epoch, MemberId, WalletId};
 
@@ -52,7 +52,7 @@ impl Keys {
 
     /// Whether a script is a receiving address of that successor.
     pub(crate) fn successor_owns(&self, script: &Script) -> bool {
-        successor_scripts(self.quorum.core().shares(), &self.share_state, [script]).is_some()
+        successor_scripts(&self.quorum.core().signer(), &self.share_state, [script]).is_some()
     }
 }
 
@@ -138,11 +138,7 @@ impl QuorumAccess {
 /// The error for a member whose quorum has advanced to a later epoch.
 pub(crate) fn stale_share_error(share_state: &EpochState, later: Epoch) -> QuorumError {
     let (wallet, mine, theirs) = (share_state.name().to_owned(), share_state.epoch().0, later.0);
-    if share_state.later().is_out() {
-        QuorumError::Out { epoch: theirs }
-    } else {
-        QuorumError::Stale { wallet, mine, theirs }
-    }
+    if share_state.is_out() { QuorumError::Out { epoch: theirs } } else { QuorumError::Stale { wallet, mine, theirs } }
 }
 
 /// The member with this PeerId, if the text is one.

@@ -7,8 +7,9 @@ use std::sync::Arc;
 
 use bitcoin::Address;
 use keyless_cosigner::EpochState;
-use keyless_cosigner::protocol::retirement::{self, UnfitSuccessor, check_successor};
+use keyless_cosigner::protocol::retirement;
 use keyless_rpc::wallet::backend::Retired;
+use keyless_signer::gate::successor::{UnfitSuccessor, check_successor, learn_embedded};
 use tss_wallet::policy::{Action, Rule};
 use tss_wallet::wallet::keychain::{AddressType, Branch, ChainId};
 
@@ -90,7 +91,7 @@ impl<'a> Destination<'a> {
         let address = pool.take_address("", self.address_type).await?;
         if matches!(old.quorum, Quorum::Embedded(_)) {
             for (_, share_state) in local_cosigners(old) {
-                retirement::learn_embedded(&share_state, &self.share_state);
+                learn_embedded(&share_state, &self.share_state);
             }
         }
         Ok(address)

@@ -16,9 +16,9 @@ use bitcoin::{Amount, EcdsaSighashType, OutPoint, Psbt, Script, Transaction, TxO
 use keyless_cosigner::QuorumError;
 use keyless_cosigner::protocol::signing::coordinator::{self, Terms};
 use keyless_cosigner::wire::Subject;
-use keyless_cosigner::wire::script_input::{ScriptInput, SpendPath};
 use keyless_rpc::caller::Reply;
 use keyless_rpc::wallet::backend::{InputError, PrevOut, PsbtOptions, SighashType, SignedTransaction};
+use keyless_signer::wire::script_input::{ScriptInput, SpendPath};
 use tss_wallet::keys::KeyRef;
 use tss_wallet::wallet::engine::satisfy::{
     InputSurvey, PsbtJob, PsbtOutline, TransactionJob, UpdatedPsbt, WalletInput,

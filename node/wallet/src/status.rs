@@ -2,8 +2,8 @@
 
 use keyless_api::quorum::Restored;
 use keyless_cosigner::protocol::{requests, status};
-use keyless_cosigner::wire::refusal::peer_name;
 use keyless_rpc::wallet::backend::{Health, QuorumStatus, WarningKind};
+use keyless_signer::wire::refusal::peer_name;
 use tss_wallet::wallet::Wallet;
 use tss_wallet::wallet::keychain::ChainId;
 
@@ -13,11 +13,11 @@ use crate::backup::last_backup;
 use crate::catch_up::CatchUp;
 use crate::chain_sync::coverage::LeaseCoverage;
 use crate::chain_view::ChainView;
-use crate::health::absence;
 use crate::health::members::Members;
+use crate::health::{self, absence};
 use crate::ledger::SharedLedger;
 use crate::quorum::Keys;
-use crate::{health, warnings};
+use crate::warnings;
 
 /// Asks the other online members about their shares, and compares this member's with them.
 pub(crate) async fn quorum_status(keys: &Keys, automatic: &AutomaticBackup) -> QuorumStatus {

@@ -2,13 +2,13 @@
 
 use keyless_cosigner::EpochState;
 use keyless_cosigner::protocol::freeze::frozen_members;
-use keyless_cosigner::protocol::rollback::policy_concern;
 use keyless_cosigner::protocol::warnings::{failed_disks, recent_loosenings, unconfirmed_policies};
-use keyless_cosigner::share::suspensions::Suspension;
-use keyless_cosigner::wire::freeze::Freeze;
-use keyless_cosigner::wire::refusal::peer_name;
-use keyless_cosigner::wire::warnings::{Loosening, shortened};
 use keyless_rpc::wallet::backend::{Warning, WarningKind};
+use keyless_signer::gate::policy_concern;
+use keyless_signer::state::suspensions::Suspension;
+use keyless_signer::wire::freeze::Freeze;
+use keyless_signer::wire::refusal::peer_name;
+use keyless_signer::wire::warnings::{Loosening, shortened};
 use tss_wallet::MemberId;
 use tss_wallet::text::escape_controls;
 

@@ -1,7 +1,7 @@
 //! What becomes of the messages of a protocol in the hands of a rogue.
 
 use keyless_cosigner::wire::Message;
-use keyless_cosigner::wire::refusal::Refusal;
+use keyless_signer::wire::refusal::Refusal;
 use tss_wallet::{MemberId, Outgoing};
 
 /// Bytes that mean nothing anywhere, and are too few for any message.

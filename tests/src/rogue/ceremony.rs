@@ -9,10 +9,10 @@ use bitcoin::Network;
 use bitcoin::hashes::{Hash, sha256};
 use bitcoin::secp256k1::rand;
 use keyless_cosigner::wire::contributions::{self, Contributions};
-use keyless_cosigner::wire::refusal::Refusal;
 use keyless_cosigner::wire::{
     self, Blob, Invitation, Message, PROTOCOL_VERSION, Proposal, SessionHeader, Status, WalletStatus,
 };
+use keyless_signer::wire::refusal::Refusal;
 use tss_wallet::{
     Dkg, DkgParams, EcdsaModes, MemberId, Outgoing, PartyIndex, Recipient, Redeal, RedealParams, Roster, SessionId,
     SignedBroadcast, Split,
@@ -196,7 +196,7 @@ impl Rogue {
             context: context_of(&postcard::to_allocvec(proposal).expect("a proposal"), names),
             old,
         };
-        let (members, share) = (params.participants(), self.holding.share());
+        let (members, share) = (params.participants(), self.share());
         let started = Redeal::start_for(
             EcdsaModes::V2Only,
             params,

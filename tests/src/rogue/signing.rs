@@ -10,8 +10,8 @@ use bitcoin::hashes::Hash;
 use bitcoin::secp256k1::rand;
 use bitcoin::sighash::{Prevouts, SighashCache};
 use bitcoin::{EcdsaSighashType, Psbt, TapSighashType, Transaction, TxOut};
-use keyless_cosigner::wire::refusal::Refusal;
 use keyless_cosigner::wire::{self, Blob, InputKey, Message, SessionHeader, SignRequest, SignerNonces, Subject};
+use keyless_signer::wire::refusal::Refusal;
 use tss_wallet::sign::{Commitment, Commitments, Roast, Verdict, answer, nonce_use};
 use tss_wallet::wallet::keychain::AddressType;
 use tss_wallet::{MemberId, Outgoing, PartyIndex, Recipient, SessionId, SignItem, SignParams, SigningSession};
@@ -55,7 +55,7 @@ impl Rogue {
                 match message {
                     Message::AskNonces { .. } if behaviour == Behaviour::Silent => asked(),
                     Message::AskNonces { count, .. } => {
-                        let Some(share) = self.holding.share() else { continue };
+                        let Some(share) = self.share() else { continue };
                         let told = self.nonces.issue(&share, usize::from(count), &rand::random());
                         self.send(from, &topic, 0, &Message::Nonces(Blob(Commitment::concat(&told))));
                     }
@@ -143,7 +143,7 @@ impl Rogue {
         request: &SignRequest,
         told: &[Commitment],
     ) -> Outcome {
-        let share = self.holding.share().expect("an open share");
+        let share = self.share().expect("an open share");
         let party = self.index(to);
         // Of a request that is no payment the rogue can compute nothing, and names these nonces for all.
         let mut roast = Roast::new(share, items_of(request)).ok();
@@ -177,8 +177,7 @@ impl Rogue {
             let (_, request) = group.first()?;
             let params = params_of(session, request);
             let (session, outgoing) =
-                SigningSession::start_in(request.mode, self.holding.share()?, &(&params).into(), &rand::random())
-                    .ok()?;
+                SigningSession::start_in(request.mode, self.share()?, &(&params).into(), &rand::random()).ok()?;
             let hears = group.iter().map(|(party, _)| *party).collect();
             self.say(behaviour, topic, &hears, outgoing);
             let is_taproot = |item: &SignItem| item.key.chain.address_type == AddressType::Bech32m;
@@ -254,7 +253,7 @@ impl Rogue {
         let commitments: Commitments = params.signers.iter().copied().zip(lists.collect::<Option<Vec<_>>>()?).collect();
         let own = commitments.get(&self.holding.me())?;
         let nonces = self.nonces.take(own, &nonce_use(&params)).ok()?;
-        answer(self.holding.share()?.as_ref(), &params, &commitments, nonces).ok()
+        answer(self.share()?.as_ref(), &params, &commitments, nonces).ok()
     }
 
     /// Requests, frames of no session, and frames of the one under way.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use keyless_cosigner::wire::SignRequest;
-use keyless_cosigner::wire::refusal::Refusal;
+use keyless_signer::wire::refusal::Refusal;
 use keyless_tests::Quorum;
 use keyless_tests::quorum::Discovery;
 use keyless_tests::rogue::{Behaviour, Outcome, Rogue};

@@ -3,7 +3,7 @@
 use std::slice;
 
 use bitcoin::{Address, Network};
-use keyless_cosigner::wire::refusal::Refusal;
+use keyless_signer::wire::refusal::Refusal;
 use keyless_tests::rogue::{Behaviour, Outcome, Rogue};
 use keyless_tests::wait::{until, until_true};
 use keyless_tests::{Quorum, RpcClient};

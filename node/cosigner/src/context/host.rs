@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use async_trait::async_trait;
 use bitcoin::secp256k1::PublicKey;
 use bitcoin::{Block, BlockHash, OutPoint, Transaction, Txid};
+use keyless_signer::wire::idempotency::PaymentClaim;
 use tss_wallet::keys::ImportRecord;
 use tss_wallet::{MemberId, WalletDb, WalletId};
 
@@ -12,7 +13,7 @@ use crate::error::QuorumError;
 use crate::share::changes::Goal;
 use crate::share::deferred::Awaited;
 use crate::share::epoch::EpochState;
-use crate::wire::idempotency::{PaymentClaim, RelatedPayment};
+use crate::wire::idempotency::RelatedPayment;
 use crate::wire::{AddressLabel, LeaseRange};
 
 /// The co-signer's notifications and queries to the owner of the wallets.

@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
+use keyless_signer::schema::approval::Approval;
 use tss_wallet::MemberId;
-
-use crate::schema::approval::Approval;
 
 /// Receives events. A call must return at once, and cannot make a signature fail.
 pub trait Observer: Send + Sync + 'static {

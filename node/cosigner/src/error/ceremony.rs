@@ -1,10 +1,10 @@
 //! Why a key generation or a reshare failed or could not start.
 
+use keyless_signer::wire::refusal::{Refusal, peer_name};
 use tss_wallet::redeal::ImportRefusal;
 use tss_wallet::{DkgError, MemberId, RedealRefusal};
 
 use crate::error::missing::{Missing, MissingList};
-use crate::wire::refusal::{Refusal, peer_name};
 
 /// Why a ceremony that had started did not finish.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -4,12 +4,12 @@ use std::fmt;
 
 use bitcoin::BlockHash;
 use keyless_p2p::cosigners::DownReason;
+use keyless_signer::wire::refusal::{Refusal, peer_name};
 use tss_wallet::policy::Denial;
 use tss_wallet::text::escape_controls;
 use tss_wallet::{Epoch, MemberId, SignError};
 
 use crate::error::released;
-use crate::wire::refusal::{Refusal, peer_name};
 
 /// Maximum characters of a reason given by another member.
 pub(crate) const MAX_WHY: usize = 1_000;

@@ -2,9 +2,8 @@
 //!
 //! The texts are those of 0.2.0, and do not follow this version's wording.
 
+use keyless_signer::wire::refusal::Refusal;
 use tss_wallet::policy::Denial;
-
-use crate::wire::refusal::Refusal;
 
 pub(super) fn refusals_in(text: &str) -> Vec<Refusal> {
     let known = [

@@ -1,13 +1,15 @@
 //! The rows and facts of required approvals, and of the users behind a request.
 
 use keyless_golden::check;
+use keyless_signer::schema::approval::{Approval, Details, Membership, Users};
+use keyless_signer::schema::keys::{
+    DELAYED_POLICY, FULL_POLICY, RESTRICTED_POLICY, SCHEDULED_FULL_POLICY, SCHEDULED_POLICY,
+};
+use keyless_signer::schema::records::{PolicyRow, ScheduledPolicy, VersionedPolicy};
+use keyless_signer::wire::course::{ANSWERING_USER, ASKING_USER, COMMENT};
 use tss_wallet::policy::{ApprovalRules, CrossScheme, Extensions, FullPolicy, Limit, Policy, Restrictions};
 
 use crate::golden::member;
-use crate::schema::approval::{Approval, Details, Membership, Users};
-use crate::schema::keys::{DELAYED_POLICY, FULL_POLICY, RESTRICTED_POLICY, SCHEDULED_FULL_POLICY, SCHEDULED_POLICY};
-use crate::schema::records::{PolicyRow, ScheduledPolicy, VersionedPolicy};
-use crate::wire::course::{ANSWERING_USER, ASKING_USER, COMMENT};
 
 #[test]
 fn approval_settings_and_users_match_the_golden_bytes() {

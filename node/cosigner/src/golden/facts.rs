@@ -5,12 +5,12 @@ use std::sync::Arc;
 use bitcoin::BlockHash;
 use bitcoin::hashes::Hash;
 use keyless_golden::{check, variants};
+use keyless_signer::wire::facts::{Class, Fact, FactId, Topic};
 use tss_wallet::{Family, WalletDb, WalletId};
 
 use super::{identity, member, txid};
 use crate::share::facts::{FactKey, FactStore};
 use crate::wire::Blob;
-use crate::wire::facts::{Class, Fact, FactId, Topic};
 use crate::wire::replication::{Digest, Page, Reply, Request};
 
 const WALLET: WalletId = WalletId([9; 32]);

@@ -2,13 +2,13 @@
 
 use bitcoin::Network;
 use keyless_golden::check;
+use keyless_signer::wire::course::Ending;
 use tss_wallet::WalletId;
 use tss_wallet::keys::fallback::{Fallback, FallbackTerms};
 
 use crate::golden::invitation;
 use crate::golden::messages::proposal;
 use crate::share::changes::stored::StoredProgress;
-use crate::wire::course::Ending;
 use crate::wire::{self, Invitation, Message, Proposal, WireError};
 
 const KEY: &str = "[0a1b2c3d/86h/1h/0h]tpubDCGFPGYLgFgSqHR7dnxaTjV1ekpy2k9aXRHnD14fCViBTRtYjTDvw7NaqwDFCpXiFSAPcSRp3Y96ZoywgAwqKqWLykqFzDnZYdarDRpdCVy";

@@ -2,15 +2,15 @@
 
 use bitcoin::{Amount, ScriptBuf, TxOut};
 use keyless_golden::check;
+use keyless_signer::schema::keys::{RELEASED_PREFIX, RELEASES_INDEXED};
+use keyless_signer::wire::course::{
+    Amounts, BlockingCall, BlockingCalls, CutOffCall, HANDOVER, HandedRejection, Handover, ROW_NOTES, RejectedRows,
+    RowNotes,
+};
 use tss_wallet::WalletId;
 use tss_wallet::invoice::Invoice;
 
 use super::{member, txid};
-use crate::schema::keys::{RELEASED_PREFIX, RELEASES_INDEXED};
-use crate::wire::course::{
-    Amounts, BlockingCall, BlockingCalls, CutOffCall, HANDOVER, HandedRejection, Handover, ROW_NOTES, RejectedRows,
-    RowNotes,
-};
 use crate::wire::idempotency::{KeyAnswer, KeyUse, RelatedPayment};
 use crate::wire::{self, Message};
 

@@ -1,9 +1,13 @@
 //! Every message between co-signers, and the frame around it.
 
-use bitcoin::BlockHash;
-use bitcoin::TapLeafHash;
 use bitcoin::hashes::Hash;
+use bitcoin::{BlockHash, TapLeafHash};
 use keyless_golden::{check, variants};
+use keyless_signer::wire::approval::{Provenance, SignedApproval};
+use keyless_signer::wire::consent::Consent;
+use keyless_signer::wire::idempotency::{self, GossipedPayment, PaymentClaim};
+use keyless_signer::wire::refusal::Refusal;
+use keyless_signer::wire::script_input::{ScriptInput, SpendPath};
 use tss_wallet::keys::{ChildStep, ImportedKeyRef, KeyRef};
 use tss_wallet::policy::Denial;
 use tss_wallet::sign::{EcdsaMode, LowR};
@@ -12,13 +16,10 @@ use tss_wallet::{Epoch, SessionId, WalletId};
 
 use crate::golden::{CHAIN, identity, invitation, member, outpoint, public_keys, signed_counter, txid};
 use crate::wire::acknowledgement::Acknowledgements;
-use crate::wire::approval::{Delegated, Provenance, Referral, SignedApproval};
-use crate::wire::consent::Consent;
 use crate::wire::contributions::{self, Contributions};
-use crate::wire::idempotency::{self, GossipedPayment, KeyAnswer, KeyRequest, PaymentClaim};
+use crate::wire::idempotency::{KeyAnswer, KeyRequest};
 use crate::wire::imports::ProposedImports;
-use crate::wire::refusal::Refusal;
-use crate::wire::script_input::{ScriptInput, SpendPath};
+use crate::wire::referral::{Delegated, Referral};
 use crate::wire::{
     self, AddressLabel, Blob, CoinChoice, Frame, InputKey, KeygenProgress, LeaseRange, Message, Outcome, OutputKey,
     Proposal, ReshareKind, SessionHeader, SignRequest, SignerNonces, Status, Subject, WalletStatus,

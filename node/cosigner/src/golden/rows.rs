@@ -6,8 +6,16 @@ use std::sync::Arc;
 
 use bitcoin::Amount;
 use keyless_golden::{check, variants};
+use keyless_signer::policy::enforcer;
+use keyless_signer::schema::approval::{Answer, Approval, Membership, Payment, Purpose};
+use keyless_signer::schema::counter::OwnCounter;
+use keyless_signer::schema::records::VersionedPolicy;
+use keyless_signer::schema::rows;
+use keyless_signer::state::leases::Grant;
+use keyless_signer::wire::consent::Consent;
+use keyless_signer::wire::counter::CounterValue;
+use keyless_signer::wire::idempotency::{self, GossipedPayment, PaymentClaim};
 use tss_wallet::policy::{Policy, Reservation};
-use tss_wallet::seal::SealKey;
 use tss_wallet::store::{Batch, Sync};
 use tss_wallet::{Epoch, Family, RedealParams, SessionId, WalletDb};
 
@@ -16,25 +24,19 @@ use crate::golden::{CHAIN, identity, invitation, member, outpoint, public_keys, 
 use crate::protocol::gossip::payments;
 use crate::protocol::rollback;
 use crate::schema::accusation::Accusation;
-use crate::schema::approval::{Answer, Approval, Membership, Payment, Purpose};
-use crate::schema::counter::OwnCounter;
-use crate::schema::records::VersionedPolicy;
-use crate::schema::rows;
 use crate::share::epoch::EpochState;
 use crate::share::joins::{self, Join};
-use crate::share::leases::Grant;
 use crate::share::pending::{store_acknowledgements, stored_acknowledgements};
-use crate::share::{blame, directory, enforcer};
+use crate::share::{blame, directory};
 use crate::wire::LeaseRange;
 use crate::wire::acknowledgement::Acknowledgements;
-use crate::wire::counter::CounterValue;
-use crate::wire::idempotency::{self, GossipedPayment, PaymentClaim};
 
 const NOW: u64 = 1_700_000_000;
 
 /// A database with the recorded share, and the key file that it is sealed under.
+#[allow(clippy::disallowed_types, reason = "the recorded share needs this very key")]
 fn new_database(dir: &Path) -> Arc<WalletDb> {
-    SealKey::load_or_create(&dir.join("seal.key"), &[0x41; 32]).unwrap();
+    tss_wallet::seal::SealKey::load_or_create(&dir.join("seal.key"), &[0x41; 32]).unwrap();
     let db = WalletDb::open(&dir.join("db")).unwrap();
     let mut batch = Batch::new();
     for (key, value) in share_rows() {
@@ -178,7 +180,7 @@ fn write_every_row(held: &EpochState) {
     let mut batch = Batch::new();
     batch.put(Family::Claims, enforcer::spend_key(&[13; 32]), rows::encode(&reservation).unwrap());
     // Replaces the counter that the calls above wrote, which has a random run id.
-    batch.put(Family::Claims, crate::schema::keys::OWN_COUNTER, rows::encode(&own_counter()).unwrap());
+    batch.put(Family::Claims, keyless_signer::schema::keys::OWN_COUNTER, rows::encode(&own_counter()).unwrap());
     db.write(&batch, Sync::No).unwrap();
 }
 
@@ -219,8 +221,7 @@ fn quorum_rows() {
     assert_eq!(held.enforcer().policy(), VersionedPolicy { version: 1, policy: Some(policy()) });
     let head = db.get(Family::Claims, b"audit-head").unwrap().unwrap();
     assert_eq!(head, rows::encode(&held.enforcer().head()).unwrap());
-    let state = held.enforcer().state();
-    assert_eq!(state.approvals.answer(&[6; 32], NOW), Some(Err("no".into())));
-    assert!(state.book.has_left(&[13; 32]));
-    assert_eq!(OwnCounter { run: 0, ..state.counter.clone() }, own_counter());
+    assert_eq!(held.enforcer().consent(&[6; 32], NOW), Consent::Rejected("no".into()));
+    assert!(held.enforcer().has_released(&[13; 32]));
+    assert_eq!(OwnCounter { run: 0, ..held.enforcer().own_counter() }, own_counter());
 }

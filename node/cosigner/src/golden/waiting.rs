@@ -2,20 +2,20 @@
 
 use bitcoin::{Amount, OutPoint};
 use keyless_golden::check;
+use keyless_signer::schema::approval::{Answer, Approval, Concern};
+use keyless_signer::wire::approval::repeated_id;
+use keyless_signer::wire::course::{
+    ANSWER, Amounts, Ask, AskDetails, BlockingCall, CALL, CHANGE, DetailedAsk, Ending, KEY, Matter, OBSTACLE,
+    ObstacleKind, OperatorAnswer, PAYMENT, PaymentObstacle, REJECTED, REJECTED_TO, VERSION, Version,
+};
 use tss_wallet::policy::Denial;
 use tss_wallet::{Epoch, Roster, SessionId, Split};
 
 use crate::golden::{member, public_keys, txid};
-use crate::schema::approval::{Answer, Approval, Concern};
 use crate::share::changes::stored::{StoredChange, StoredProgress};
 use crate::share::changes::wait::StoredWait;
 use crate::share::changes::{Creation, Goal};
 use crate::share::journal;
-use crate::wire::approval::repeated_id;
-use crate::wire::course::{
-    ANSWER, Amounts, Ask, AskDetails, BlockingCall, CALL, CHANGE, DetailedAsk, Ending, KEY, Matter, OBSTACLE,
-    ObstacleKind, OperatorAnswer, PAYMENT, PaymentObstacle, REJECTED, REJECTED_TO, VERSION, Version,
-};
 
 const NOW: u64 = 1_700_000_000;
 
@@ -110,9 +110,9 @@ fn the_facts_of_a_request_match_the_golden_bytes() {
 
 #[test]
 fn an_unconfirmed_policy_matches_the_golden_bytes() {
-    use crate::wire::warnings::{PolicyReplaced, Report};
+    use keyless_signer::wire::warnings::{PolicyReplaced, Report};
     check("policy-unconfirmed", |golden| {
-        golden.bytes("key", crate::schema::keys::POLICY_UNCONFIRMED);
+        golden.bytes("key", keyless_signer::schema::keys::POLICY_UNCONFIRMED);
         golden.bytes("loss-accepted-key", tss_wallet::store::LOSS_ACCEPTED_KEY);
         golden.value("concern", &Concern::PolicyUnconfirmed);
         golden.bytes("replaced-subject", PolicyReplaced::SUBJECT);

@@ -3,18 +3,18 @@
 use std::collections::BTreeMap;
 
 use keyless_golden::check;
-use tss_wallet::{Epoch, SigningIdentity, WalletId};
-
-use crate::golden::{member, public_keys};
-use crate::schema::keys::{FREEZES, LAST_SEEN, OBSERVED, PAPER_EPOCH, SUCCESSOR};
-use crate::share::presence::LastSeen;
-use crate::share::retirement::Successor;
-use crate::share::warnings::Observed;
-use crate::wire::freeze::{Freeze, FreezeRecord, ObeyedFreeze};
-use crate::wire::warnings::{
+use keyless_signer::schema::keys::{FREEZES, LAST_SEEN, OBSERVED, PAPER_EPOCH, SUCCESSOR};
+use keyless_signer::state::retirement::Successor;
+use keyless_signer::wire::freeze::{Freeze, FreezeRecord, ObeyedFreeze};
+use keyless_signer::wire::warnings::{
     BackupKeyInUse, DescriptorList, DiskFailure, FormerRosters, Loosening, Loosenings, Report, RetiredFor, ShareCopies,
     ShareCopy, SuspensionList, suspension_subject,
 };
+use tss_wallet::{Epoch, SigningIdentity, WalletId};
+
+use crate::golden::{member, public_keys};
+use crate::share::observed::Observed;
+use crate::share::presence::LastSeen;
 
 #[test]
 fn warning_reports_keep_their_bytes() {
@@ -57,14 +57,14 @@ fn warning_reports_keep_their_bytes() {
 
 #[test]
 fn the_records_of_a_busy_service_match_the_golden_bytes() {
-    use crate::wire::facts::{Compaction, Topic};
-    use crate::wire::warnings::UnpaidAddresses;
+    use keyless_signer::wire::facts::{Compaction, Topic};
+    use keyless_signer::wire::warnings::UnpaidAddresses;
     keyless_golden::check("busy-service", |golden| {
         golden.value("compaction/topic", &Topic::COMPACTION);
         golden.value("compaction", &Compaction { up_to: 300, kept: [200].into() });
         golden.bytes("unpaid-addresses/subject", UnpaidAddresses::SUBJECT);
         golden.value("unpaid-addresses", &UnpaidAddresses(vec![member(1)]));
-        golden.bytes("overflow-shared/key", crate::schema::keys::OVERFLOW_SHARED);
-        golden.bytes("index-omitted/key", crate::schema::keys::LOG_INDEX_OMITTED);
+        golden.bytes("overflow-shared/key", keyless_signer::schema::keys::OVERFLOW_SHARED);
+        golden.bytes("index-omitted/key", keyless_signer::schema::keys::LOG_INDEX_OMITTED);
     });
 }

@@ -16,6 +16,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bitcoin::hashes::{Hash, HashEngine, sha256};
+use keyless_signer::error::state::StateError;
+use keyless_signer::state::leases::{Grant, PER_SECOND};
+use keyless_signer::wire::refusal::Refusal;
 use tss_wallet::wallet::keychain::{ChainId, KeyId, Keychains};
 use tss_wallet::{Epoch, MemberId, WalletId};
 
@@ -24,19 +27,15 @@ use crate::context::host::HostSlot;
 use crate::context::locks::LockKey;
 use crate::context::parts::{AddressLeases, Gossip, Links, Transport};
 use crate::env::{Instant, entropy, sleep};
-use crate::error::state::StateError;
 use crate::error::{Absence, Missing, MissingList, QuorumError};
 use crate::protocol::epoch_retry::{self, OtherEpoch};
 use crate::protocol::link_wait::{self, LinkWait, Need};
-use crate::protocol::repair_wait;
-use crate::protocol::{epochs, rollback, survey};
+use crate::protocol::{epochs, repair_wait, rollback, survey};
 use crate::session::channel::{Received, Session};
 use crate::session::gather::{Gather, Reply};
 use crate::session::table::SessionKind;
 use crate::share::epoch::EpochState;
-use crate::share::leases::{Grant, PER_SECOND};
 use crate::timeouts::{ADDRESS_LEASE_PER_INDEX, ADDRESS_LEASE_REPLY, BUSY_BACKOFF, MAX_LEASE_BACKOFF, STATUS_REPLY};
-use crate::wire::refusal::Refusal;
 use crate::wire::{LeaseRange, Message, NO_WALLET, SessionHeader};
 
 /// Maximum number of indexes per range, and of ranges per request.

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use keyless_signer::error::state::StateError;
+
 use crate::context::config::Layout;
 use crate::context::parts::Custody;
-use crate::error::state::StateError;
 use crate::protocol::{epochs, rollback};
 use crate::share::epoch::EpochState;
 
@@ -40,7 +41,7 @@ pub(crate) fn take_stored(cx: Custody<'_>, share_state: &Arc<EpochState>) -> Res
 pub(crate) fn is_ahead(copy: &EpochState, of: &EpochState) -> bool {
     let progress = |copy: &EpochState| {
         let has_own_name = copy.name() == copy.invitation().name;
-        (copy.epoch(), !copy.is_rolled_back(), rollback::settled(copy).count, has_own_name)
+        (copy.epoch(), !copy.is_rolled_back(), copy.synced_counter().count, has_own_name)
     };
     progress(copy) > progress(of)
 }

@@ -9,12 +9,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 use futures::future::LocalBoxFuture;
+use keyless_signer::error::state::StateError;
 use tss_wallet::WalletId;
 
 use crate::context::locks::LockKey;
 use crate::context::parts::ShareChanges;
-use crate::error::state::StateError;
-use crate::protocol::{gossip, keygen, rollback, warnings};
+use crate::protocol::{gossip, keygen, warnings};
 use crate::session::table::Sessions;
 use crate::share::closed::LastState;
 use crate::share::directory;
@@ -38,7 +38,7 @@ async fn close(cx: ShareChanges<'_>, wallet: WalletId) {
     let Some(share_state) = release(cx.sessions, cx.shares, wallet).await else { return };
     share_state.db().close();
     let last = LastState {
-        counter: rollback::settled(&share_state),
+        counter: share_state.synced_counter(),
         freezes: share_state.freezes().record(),
         unwritten_bans: share_state.pair_bans().unwritten(),
     };

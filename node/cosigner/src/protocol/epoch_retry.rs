@@ -4,13 +4,14 @@
 use std::cell::Cell;
 use std::sync::Arc;
 
+use keyless_signer::wire::refusal::Refusal;
+
 use crate::env::{Instant, sleep};
 use crate::error::QuorumError;
 use crate::session::messenger::Messenger;
 use crate::share::epoch::EpochState;
 use crate::share::registry::Shares;
 use crate::timeouts::{EPOCH_MISMATCH_TIMEOUT, EPOCH_RETRY_INTERVAL, MAX_EPOCH_RETRY_INTERVAL};
-use crate::wire::refusal::Refusal;
 
 /// Set when a request was refused because the other member is in a different epoch.
 #[derive(Default)]

@@ -10,14 +10,14 @@ pub mod succession;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use keyless_signer::error::state::StateError;
+use keyless_signer::schema::rows;
 use tss_wallet::{Epoch, MemberId, PublicKeys, Roster, Split};
 
 use crate::context::config::Settings;
 use crate::context::host::HostSlot;
 use crate::context::parts::Transport;
-use crate::error::state::StateError;
 use crate::protocol::survey;
-use crate::schema::rows;
 use crate::session::admission::limits::Limits;
 use crate::share::epoch::EpochState;
 use crate::share::registry::Shares;
@@ -158,7 +158,7 @@ pub(crate) fn install(limits: &Limits, shares: &Shares, host: &HostSlot, share_s
     // Nonces are valid only in their epoch.
     old.nonces().clear();
     // The operator may have locked the previous share after the new one was created.
-    if old.share().is_none() {
+    if old.is_locked() {
         share_state.secret().lock();
     }
     if let Some(host) = host.get() {

@@ -5,19 +5,19 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use keyless_signer::error::state::StateError;
+use keyless_signer::state::replica::reports;
+use keyless_signer::wire::freeze::{Freeze, FreezeRecord};
 use tss_wallet::MemberId;
 
 use crate::context::parts::Publishing;
 use crate::env::{Instant, sleep};
-use crate::error::state::StateError;
 use crate::protocol::lineage;
 use crate::protocol::replication::freezes::{audit_entry, commit, obey};
 use crate::session::messenger::Messenger;
 use crate::share::epoch::EpochState;
 use crate::share::report;
-use crate::share::warnings::reports;
 use crate::timeouts::{FACT_LOOKUP, FACT_PUSH_INTERVAL};
-use crate::wire::freeze::{Freeze, FreezeRecord};
 use crate::wire::version::Feature;
 
 /// Freezes the wallet here and tells the other members. An error means only that the freeze is not yet durable here.

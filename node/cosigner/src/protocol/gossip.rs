@@ -8,6 +8,7 @@ pub mod without_facts;
 
 use bitcoin::Transaction;
 use bitcoin::consensus::encode::{deserialize, serialize};
+use keyless_signer::schema::rows;
 use parking_lot::Mutex;
 use tss_wallet::MemberId;
 
@@ -16,7 +17,6 @@ use crate::context::host::HostSlot;
 use crate::context::parts::{Gossip, KeyLeases};
 use crate::env::{Instant, sleep};
 use crate::protocol::{address_lease, replication, rollback, suspension};
-use crate::schema::rows;
 use crate::session::messenger::Messenger;
 use crate::share::deferred::{Awaited, DeferredTransactions, Relayed};
 use crate::share::epoch::EpochState;

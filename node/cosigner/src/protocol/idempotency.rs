@@ -14,6 +14,12 @@ use std::time::Duration;
 
 use bitcoin::consensus::encode::serialize;
 use bitcoin::{OutPoint, Txid};
+use keyless_signer::error::state::StateError;
+use keyless_signer::gate::idempotency::check_consistent;
+use keyless_signer::schema::approval::OPEN_SECONDS;
+use keyless_signer::validate::checked::Checked;
+use keyless_signer::wire::idempotency::{PaymentClaim, digest};
+use keyless_signer::wire::refusal::Refusal;
 use parking_lot::MutexGuard;
 use rand::Rng;
 use tss_wallet::MemberId;
@@ -23,11 +29,9 @@ use crate::context::host::HostSlot;
 use crate::context::parts::KeyLeases;
 use crate::env::{Chain, Instant, entropy, sleep};
 use crate::error::QuorumError;
-use crate::error::state::StateError;
 use crate::protocol::gossip::{self, payments};
 use crate::protocol::requests::handover;
 use crate::protocol::{link_wait, repair_wait};
-use crate::schema::approval::OPEN_SECONDS;
 use crate::session::channel::Session;
 use crate::session::gather::{Gather, Reply};
 use crate::session::table::SessionKind;
@@ -35,9 +39,7 @@ use crate::share::epoch::EpochState;
 use crate::share::registry::Shares;
 use crate::share::reservations::keys::KeyReservations;
 use crate::timeouts::{KEY_LEASE_REPLY, Timeout};
-use crate::validate::request::Checked;
-use crate::wire::idempotency::{KeyAnswer, KeyRequest, KeyUse, PaymentClaim, digest};
-use crate::wire::refusal::Refusal;
+use crate::wire::idempotency::{KeyAnswer, KeyRequest, KeyUse};
 use crate::wire::{Blob, Message, SessionHeader};
 
 /// Range of the random delay between requests for a key that another coordinator holds. The delay grows with the number
@@ -106,16 +108,6 @@ fn check_remembered(share_state: &EpochState, coordinator: &MemberId) -> Result<
         }
     }
     Ok(())
-}
-
-/// Checks that a payment is the one that this member already signed under its idempotency key, or spends a wallet coin
-/// that all earlier ones spend, so that at most one can confirm. Inputs that do not belong to the wallet do not count.
-pub fn check_consistent(share_state: &EpochState, checked: &Checked) -> Result<(), Refusal> {
-    let Some((name, txid)) = &checked.named else { return Ok(()) };
-    let excludes =
-        |known: &PaymentClaim| known.txid == *txid || checked.own.iter().any(|coin| known.inputs.contains(coin));
-    let known = share_state.payments().payment(name).map_err(|error| Refusal::Storage(error.to_string()))?;
-    if known.is_none_or(|known| excludes(&known)) { Ok(()) } else { Err(Refusal::OtherTransaction) }
 }
 
 /// Handles a coordinator's release of an idempotency key.
@@ -351,10 +343,11 @@ impl Drop for KeyLease<'_> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use crate::share::reservations::keys::MAX_HELD_PER_MEMBER;
     use bitcoin::hashes::Hash;
     use tss_wallet::SessionId;
+
+    use super::*;
+    use crate::share::reservations::keys::MAX_HELD_PER_MEMBER;
 
     const ONE: MemberId = MemberId([1; 32]);
     const TWO: MemberId = MemberId([2; 32]);

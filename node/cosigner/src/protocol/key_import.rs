@@ -44,7 +44,7 @@ async fn deal(cx: Resharing<'_>, share_state: &Arc<EpochState>, import: Import) 
     if !imports::are_allowed(cx.chain, cx.settings) {
         return Err(QuorumError::KeyImportDisabled);
     }
-    if share_state.share().is_none() {
+    if share_state.is_locked() {
         return Err(QuorumError::Locked);
     }
     imports::describe(cx.host, &import.public).map_err(QuorumError::InvalidImport)?;

@@ -22,16 +22,17 @@ use std::time::Duration;
 use bitcoin::Network;
 use bitcoin::hashes::{Hash, sha256};
 use futures::future::LocalBoxFuture;
+use keyless_signer::error::state::StateError;
+use keyless_signer::share::ceremony::KeygenMachine;
+use keyless_signer::share::key::{NewShare, SealingKey};
 use tss_wallet::identity::SIGNATURE_BYTES;
 use tss_wallet::keys::fallback::{Fallback, FallbackTerms};
-use tss_wallet::seal::SealKey;
-use tss_wallet::{Dkg, DkgError, DkgParams, EcdsaModes, Epoch, KeyShare, MemberId, Roster, ShareStore};
+use tss_wallet::{DkgError, DkgParams, Epoch, MemberId, Roster, ShareStore};
 
 use crate::context::config::Settings;
 use crate::context::locks::LockKey;
 use crate::context::parts::{KeyGeneration, Transport};
 use crate::env::{Chain, Environment, entropy};
-use crate::error::state::StateError;
 use crate::error::{Absence, CeremonyFailure, Missing, MissingList, QuorumError};
 use crate::protocol::keygen::invitation::{roster_of, validate};
 use crate::protocol::{fallback, link_wait, survey};
@@ -43,15 +44,15 @@ use crate::session::table::{OpenError, SessionKind};
 use crate::share::directory;
 use crate::share::epoch::EpochState;
 pub use crate::share::names::is_safe_name;
+use keyless_signer::wire::refusal::Refusal;
+
 use crate::share::pending::Pending;
-use crate::share::sealed::nonce;
 use crate::timeouts::{
     CEREMONY_SILENCE, CEREMONY_SILENCE_PER_MEMBER, COLLISION_STEP, KEYGEN_ACKNOWLEDGEMENT, KEYGEN_ACTIVATION,
     KEYGEN_BEGIN, KEYGEN_PREFLIGHT,
 };
 use crate::wire::acknowledgement::Acknowledgements;
 use crate::wire::contributions::{self, Contributions};
-use crate::wire::refusal::Refusal;
 use crate::wire::{Blob, Invitation, Message, NO_WALLET, PROTOCOL_VERSION, SessionHeader};
 
 pub use crate::protocol::keygen::pending::{give_up, on_ask_outcome, open_all, open_one, resolve_pending};
@@ -309,7 +310,7 @@ async fn generate(
     written: &mut Option<Arc<Pending>>,
 ) -> Result<EarlyAcks, QuorumError> {
     let params = params_of(cx.chain, channel.header(), roster, invitation, &parts)?;
-    let started = Dkg::start_for(EcdsaModes::V2Only, params, cx.peers.identity().clone(), entropy::bytes());
+    let started = KeygenMachine::start(params, cx.peers.identity().clone());
     let (mut dkg, outgoing) = started.map_err(ceremony_failed)?;
     channel.post_to_all(&outgoing, |member| roster.index_of(member)).await;
     let pause = CEREMONY_SILENCE.plus(CEREMONY_SILENCE_PER_MEMBER * u32::from(roster.count()));
@@ -334,7 +335,7 @@ async fn generate(
                         Ok(outgoing) => {
                             is_new = true;
                             // Store the share before sending this member's signature on the certificate.
-                            if let Some(share) = dkg.pending().or(dkg.finished()).filter(|_| written.is_none()) {
+                            if let Some(share) = dkg.new_share().filter(|_| written.is_none()) {
                                 *written = Some(store(
                                     cx.env,
                                     cx.settings,
@@ -380,15 +381,15 @@ async fn generate(
             Received::Deadline => return Err(ended(&dkg, channel.missing(&waiting))),
         }
     }
-    if let (Some(pending), Some(share)) = (&written, dkg.finished()) {
-        pending.certify(share.public().certificate.clone()).map_err(storage)?;
+    if let (Some(pending), Some(keys)) = (&written, dkg.finished()) {
+        pending.certify(keys.certificate.clone()).map_err(storage)?;
     }
     Ok(acks)
 }
 
 /// Builds the error for a session that a peer ended, noting any earlier failed local check. That check's suspect is not
 /// named: until all members have compared what they received, the suspect may be honest.
-fn ended(dkg: &Dkg, by: impl Into<MissingList>) -> QuorumError {
+fn ended(dkg: &KeygenMachine, by: impl Into<MissingList>) -> QuorumError {
     let by = by.into();
     if dkg.failed_check().is_none() {
         return ceremony_failed(by);
@@ -397,7 +398,7 @@ fn ended(dkg: &Dkg, by: impl Into<MissingList>) -> QuorumError {
 }
 
 /// Builds an error that names the culprit, and sends the evidence to the other members if the fault is provable.
-fn void(channel: &Session<'_>, dkg: &Dkg, roster: &Roster, error: &DkgError) -> QuorumError {
+fn void(channel: &Session<'_>, dkg: &KeygenMachine, roster: &Roster, error: &DkgError) -> QuorumError {
     channel.send_complaint(dkg.round(), error);
     let culprit = error.culprit().and_then(|party| roster.member(party).copied());
     ceremony_failed(CeremonyFailure::Protocol { error: error.clone(), culprit })
@@ -426,7 +427,7 @@ fn store(
     header: &SessionHeader,
     name: &str,
     invitation: &Invitation,
-    share: &Arc<KeyShare>,
+    share: NewShare<'_>,
 ) -> Result<Arc<Pending>, QuorumError> {
     let dir = settings.layout.wallet_dir(name);
     // A wallet may have taken the name between the earlier check and the reservation.
@@ -437,8 +438,8 @@ fn store(
     let result = (|| {
         let db = env.store.open(&dir.join("db"))?;
         directory::store_invitation(&db, header.session.as_bytes(), invitation)?;
-        let key = SealKey::load_or_create(&settings.layout.seal_key(), &entropy::bytes())?;
-        ShareStore::new(Arc::clone(&db), peers.me()).put_pending(share, &key, &nonce())?;
+        let key = SealingKey::load_or_create(&settings.layout.seal_key())?;
+        key.store_pending(&ShareStore::new(Arc::clone(&db), peers.me()), share)?;
         let made_by = (header.session, invitation);
         Pending::new(peers.identity(), settings.layout.seal_key(), name, &dir, db, header.wallet, made_by)
     })();

@@ -2,16 +2,16 @@
 
 use bitcoin::Network;
 use bitcoin::hashes::{Hash, HashEngine, sha256};
+use keyless_signer::policy::approvals::OperatorReply;
+use keyless_signer::schema::approval::{Approval, OPEN_SECONDS_UNATTENDED};
+use keyless_signer::wire::refusal::{Refusal, peer_name};
 use tss_wallet::policy::Denial;
 use tss_wallet::{MemberId, PublicKeys, Roster};
 
 use crate::context::config::Settings;
 use crate::env::{Chain, Environment};
-use crate::schema::approval::{Approval, OPEN_SECONDS_UNATTENDED};
-use crate::share::approvals::OperatorReply;
 use crate::share::epoch::EpochState;
 use crate::share::report;
-use crate::wire::refusal::{Refusal, peer_name};
 
 /// Whether operator approval is skipped, as it is on regtest and among embedded co-signers.
 pub(crate) fn asks_nobody(chain: &dyn Chain, settings: &Settings) -> bool {

@@ -3,22 +3,18 @@
 //! A loosening's delay runs on the node's clock, so that operators can be told a time. The chain bounds that clock: a forged time
 //! signal shortens the delay of a synced node by a few hours at most.
 
-use bitcoin::Network;
 use std::sync::Arc;
 
+use keyless_signer::env::clock::clock_bounds;
+use keyless_signer::error::facts::FactError;
+use keyless_signer::error::state::StateError;
 use tss_wallet::policy::FullPolicy;
 
 use crate::context::parts::Publishing;
-use crate::env::Chain;
 use crate::env::Environment;
-use crate::error::facts::FactError;
-use crate::error::state::StateError;
 use crate::protocol::rollback;
 use crate::protocol::warnings::{publish_loosening, publish_policy_replaced};
 use crate::share::epoch::EpochState;
-
-/// How far the clock is believed beyond the time of the last block.
-const MAX_CLOCK_LEAD_SECONDS: u64 = 2 * 60 * 60;
 
 /// Applies or schedules the operator's new policy, and returns the version in force. `describe` writes a policy for the audit log.
 pub fn set(
@@ -68,13 +64,4 @@ pub(crate) fn maintain(cx: Publishing<'_>) {
             }
         }
     }
-}
-
-/// The earliest and the latest time that the chain makes plausible. Regtest has blocks only on demand, and so no bounds.
-pub(super) fn clock_bounds(chain: &dyn Chain) -> (u64, u64) {
-    if chain.network() == Network::Regtest {
-        return (0, u64::MAX);
-    }
-    let tip = chain.block_facts(&chain.tip().hash);
-    tip.map_or((0, 0), |tip| (tip.median_time.into(), u64::from(tip.time) + MAX_CLOCK_LEAD_SECONDS))
 }

@@ -14,7 +14,7 @@ use crate::timeouts::{CONNECT_POLL, REPAIR_WAIT};
 /// Whether this member would ask for a new share by itself.
 pub(crate) fn is_automatic(settings: &Settings, me: MemberId, share_state: &EpochState) -> bool {
     settings.membership().repairs_itself
-        && share_state.share().is_some()
+        && !share_state.is_locked()
         && !share_state.suspended().contains(&me)
         && !share_state.enforcer().awaits_operator(share_state.epoch())
 }
@@ -25,7 +25,7 @@ pub(crate) fn is_under_way(cx: Links<'_>, share_state: &EpochState) -> bool {
     // The operator decides what becomes of a share that was restored by force.
     let is_stale = later.proven_later().is_some() && !share_state.enforcer().is_forced(share_state.epoch());
     (is_stale || share_state.is_rolled_back())
-        && !later.is_out()
+        && !share_state.is_out()
         && !later.is_repair_stalled()
         && is_automatic(cx.settings, cx.me(), share_state)
 }
@@ -35,8 +35,7 @@ pub(crate) async fn until_repaired(cx: Links<'_>, shares: &Shares, share_state: 
     let is_replaced = || shares.get(&share_state.wallet()).is_some_and(|now| now.epoch() > share_state.epoch());
     if is_under_way(cx, share_state) {
         let deadline = Instant::now() + REPAIR_WAIT.max(cx.settings.signing_timeout);
-        let is_over =
-            || share_state.later().is_repair_stalled() || share_state.later().is_out() || cx.shutdown.is_stopping();
+        let is_over = || share_state.later().is_repair_stalled() || share_state.is_out() || cx.shutdown.is_stopping();
         while !is_replaced() && !is_over() && Instant::now() < deadline {
             sleep(CONNECT_POLL).await;
         }

@@ -1,41 +1,42 @@
 //! The replicated record of each request that involves an operator or is refused (ADR 35).
 //!
-//! This module writes this member's entries, [`record`] reads everyone's, and [`versions`] compares the versions of a payment.
-//! [`rejections`] and [`obstacles`] say who has said no to a payment, and what it waits for. An entry never stands in for an approval.
+//! This module writes this member's entries, and [`keyless_signer::records`] reads everyone's. [`obstacles`] says what a payment
+//! waits for. An entry never stands in for an approval.
 
+pub mod answers;
 mod calls;
-mod entries;
 pub mod handover;
+pub mod listing;
 pub mod obstacles;
-pub mod record;
-mod rejection_index;
-pub mod rejections;
 pub mod row_notes;
-pub mod versions;
+mod writing;
 
+use keyless_signer::records::handover::received;
+use keyless_signer::records::{record, rejections};
 use std::sync::Arc;
 
+use keyless_signer::error::state::StateError;
+use keyless_signer::lifecycle::{Event, State, node_stopped};
+use keyless_signer::policy::approvals::AnswerError;
+use keyless_signer::records::entries::{read, read_of};
+use keyless_signer::schema::approval::{Answer, Approval, Purpose};
+use keyless_signer::wire::course::{
+    ANSWER, ANSWERING_USER, ASKING_USER, Ask, BlockingCalls, CALL, CHANGE, COMMENT, CutOffCall, DetailedAsk, Ending,
+    KEY, MAX_REASON, Matter, OperatorAnswer, PAYMENT,
+};
+use keyless_signer::wire::idempotency::digest;
 use tss_wallet::MemberId;
 
 use crate::context::parts::Publishing;
 use crate::env::caller;
-use crate::error::state::StateError;
-use crate::lifecycle::{Event, State, node_stopped};
 use crate::protocol::replication;
-use crate::protocol::requests::entries::{read, read_of, sync, write};
-use crate::schema::approval::{Answer, Approval, Purpose};
+use crate::protocol::requests::writing::{sync, write};
 use crate::session::messenger::Messenger;
-use crate::share::approvals::AnswerError;
-use crate::share::approvals::latest::LatestRequests;
 use crate::share::epoch::EpochState;
+use crate::share::latest_approvals::LatestRequests;
 use crate::wire::Message;
-use crate::wire::course::{
-    ANSWER, ANSWERING_USER, ASKING_USER, Ask, BlockingCalls, CALL, CHANGE, COMMENT, CutOffCall, DetailedAsk, Ending,
-    KEY, MAX_REASON, Matter, OperatorAnswer, PAYMENT,
-};
-use crate::wire::idempotency::digest;
 
-pub use self::entries::Published;
+pub use keyless_signer::records::entries::Published;
 
 /// Publishes the current user's name under a request, if there is a user and the name is new.
 fn write_user(cx: Publishing<'_>, share_state: &EpochState, prefix: &[u8], request: &[u8; 32]) {
@@ -50,7 +51,7 @@ pub fn publish_answer(cx: Publishing<'_>, share_state: &EpochState, request: &[u
         Answer::Approved => None,
         Answer::Rejected(reason) => Some(reason.chars().take(MAX_REASON).collect()),
     };
-    rejection_index::publish(cx, share_state, request, rejection.is_some());
+    answers::index_rejection(cx, share_state, request, rejection.is_some());
     write_user(cx, share_state, ANSWERING_USER, request);
     write(cx, share_state, (ANSWER, request), Some(OperatorAnswer { rejection }));
     sync(share_state);
@@ -207,7 +208,7 @@ pub fn calls_elsewhere(
     let mut found = calls::cut_off(cx, share_state, Some(invoice));
     found.retain(|call| call.member != cx.me());
     found.extend(relatives.iter().flat_map(|relative| calls::cut_off(cx, relative, Some(invoice))));
-    for (_, summary) in handover::received(share_state, relatives, cx.chain.now()) {
+    for (_, summary) in received(share_state, relatives, cx.chain.now()) {
         found.extend(summary.calls.into_iter().filter(|call| call.invoice == *invoice));
     }
     found

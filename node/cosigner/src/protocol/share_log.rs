@@ -1,9 +1,9 @@
 //! The audit log's entries about a wallet's shares: created, dealt, copied, left or erased.
 
+use keyless_signer::error::state::StateError;
 use tss_wallet::audit::{self, Entry};
 
 use crate::env::Chain;
-use crate::error::state::StateError;
 use crate::share::epoch::EpochState;
 use crate::share::report;
 

@@ -2,20 +2,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use keyless_signer::error::state::StateError;
 use tss_wallet::MemberId;
 
 use crate::context::parts::Transport;
 use crate::env::Chain;
-use crate::error::state::StateError;
 use crate::protocol::reshare::join;
-use crate::protocol::survey::reported;
-use crate::protocol::{epochs, rollback, survey};
+use crate::protocol::survey::{self, reported};
+use crate::protocol::{epochs, rollback};
 use crate::session::messenger::Messenger;
 use crate::share::epoch::EpochState;
 use crate::share::presence::Reported;
 use crate::share::registry::Shares;
-use crate::wire;
-use crate::wire::{Status, WalletStatus};
+use crate::wire::{self, Status, WalletStatus};
 
 /// How long after its time a scheduled refresh counts as overdue.
 const REFRESH_GRACE_SECONDS: u64 = 3_600;
@@ -33,7 +32,7 @@ pub(crate) async fn poll(cx: Transport<'_>, share_state: &EpochState) -> BTreeMa
 
 /// Renews what is known of the connected members, and whether they go on without this one.
 pub async fn renew(cx: Transport<'_>, share_state: &EpochState) {
-    if !share_state.later().is_out() {
+    if !share_state.is_out() {
         let unlisted_by = poll(cx, share_state).await.values().filter(|report| report.epoch.is_none()).count();
         let is_left_behind = unlisted_by > 1 && epochs::is_left_behind(cx, share_state).await;
         share_state.presence().set_left_behind(is_left_behind);
@@ -82,7 +81,7 @@ pub(crate) fn wallet_status(
         wallet: share_state.wallet(),
         name: share_state.name().to_owned(),
         epoch: share_state.epoch(),
-        locked: share_state.share().is_none(),
+        locked: share_state.is_locked(),
         suspended: share_state.suspended().contains(&me),
         unconfirmed: share_state.is_unconfirmed() || share_state.standby_awaits().is_some(),
         rolled_back: share_state.is_rolled_back(),

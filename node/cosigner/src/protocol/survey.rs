@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bitcoin::Network;
+use keyless_signer::wire::refusal::Refusal;
 use tss_wallet::policy::Denial;
 use tss_wallet::{Epoch, MemberId, PublicKeys, WalletId};
 
@@ -21,7 +22,6 @@ use crate::share::presence::Reported;
 use crate::share::registry::Shares;
 use crate::timeouts::{OUTCOME_REPLY, SURVEY_REPLY, Timeout};
 use crate::wire::public_keys::decode_keys;
-use crate::wire::refusal::Refusal;
 use crate::wire::version::Feature;
 use crate::wire::{MAX_FORK, Message, NO_WALLET, Outcome, PROTOCOL_VERSION, SessionHeader, Status};
 

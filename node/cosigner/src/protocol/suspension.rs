@@ -1,13 +1,13 @@
 //! An operator's suspension of a member. It binds only the operator's own node; the other members are told so that
 //! their operators see it: by a replicated fact, or by a message if they are of an earlier release.
 
+use keyless_signer::error::state::StateError;
 use tss_wallet::MemberId;
 use tss_wallet::roster::MAX_MEMBERS;
 
 use crate::context::parts::Replication;
-use crate::error::state::StateError;
-use crate::protocol::replication::suspensions;
-use crate::protocol::{replication, requests, rollback, warnings};
+use crate::protocol::replication::{self, suspensions};
+use crate::protocol::{requests, rollback, warnings};
 use crate::session::messenger::Messenger;
 use crate::share::epoch::EpochState;
 use crate::share::registry::Shares;

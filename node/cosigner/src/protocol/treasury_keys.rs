@@ -8,22 +8,23 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bitcoin::OutPoint;
+use keyless_signer::error::state::StateError;
+use keyless_signer::lifecycle::State;
+use keyless_signer::records::record;
+use keyless_signer::wire::course::Ending;
+use keyless_signer::wire::refusal::{Refusal, peer_name};
 use tss_wallet::MemberId;
 use tss_wallet::roster::MAX_MEMBERS;
 
 use crate::context::parts::KeyLeases;
 use crate::env::Instant;
-use crate::error::state::StateError;
-use crate::lifecycle::State;
 use crate::protocol::gossip::payments;
-use crate::protocol::idempotency::KeyLease;
-use crate::protocol::requests::{handover, record};
-use crate::protocol::{idempotency, lineage};
+use crate::protocol::idempotency::{self, KeyLease};
+use crate::protocol::lineage;
+use crate::protocol::requests::handover;
 use crate::share::epoch::EpochState;
 use crate::timeouts::{KEY_LOOK_UP_REPLY, Timeout};
-use crate::wire::course::Ending;
 use crate::wire::idempotency::{KeyAnswer, KeyRequest, KeyUse, MAX_KEY_USES, RelatedPayment};
-use crate::wire::refusal::{Refusal, peer_name};
 use crate::wire::{Message, SessionHeader};
 
 /// Handles another coordinator's request to lease an idempotency key, or to look it up.

@@ -6,25 +6,27 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bitcoin::Network;
+use keyless_signer::error::facts::FactError;
+use keyless_signer::gate::policy_concern;
+use keyless_signer::schema::rows;
+use keyless_signer::state::replica::reports;
+use keyless_signer::state::rosters;
+use keyless_signer::wire::refusal::peer_name;
+use keyless_signer::wire::warnings::{
+    AsksAboutEverything, BackupKeyInUse, DiskFailure, FormerRosters, Loosening, Loosenings, MAX_LOOSENINGS,
+    MAX_REPORT_BYTES, PolicyReplaced, Report, RetiredFor, ShareCopies, shortened,
+};
 use tss_wallet::MemberId;
 use tss_wallet::text::escape_controls;
 
 use crate::context::parts::Publishing;
-use crate::error::facts::FactError;
 use crate::protocol::replication::reports::{has_other_operators, own_report, publish_report, send_unstored};
 use crate::protocol::replication::{descriptors, freezes, suspensions};
-use crate::protocol::rollback::policy_concern;
-use crate::schema::rows;
 use crate::session::messenger::Messenger;
+use crate::share::copies;
 use crate::share::epoch::EpochState;
-use crate::share::warnings::{Observed, reports};
-use crate::share::{copies, rosters};
-use crate::wire::refusal::peer_name;
+use crate::share::observed::Observed;
 use crate::wire::version::{Feature, Negotiated};
-use crate::wire::warnings::{
-    AsksAboutEverything, BackupKeyInUse, DiskFailure, FormerRosters, Loosening, Loosenings, MAX_LOOSENINGS,
-    MAX_REPORT_BYTES, PolicyReplaced, Report, RetiredFor, ShareCopies, shortened,
-};
 
 /// How long a loosening is shown after it has both arrived here and taken effect.
 pub const LOOSENING_SHOWN_SECONDS: u64 = 7 * 86_400;

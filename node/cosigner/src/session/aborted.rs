@@ -3,13 +3,13 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
+use keyless_signer::wire::refusal::Refusal;
 use parking_lot::Mutex;
 use tss_wallet::MemberId;
 
 use crate::env::Instant;
 use crate::timeouts::ABORTED_CEREMONY_TTL;
 use crate::wire::SessionHeader;
-use crate::wire::refusal::Refusal;
 
 /// Maximum remembered aborts. The oldest with the same members is evicted, or else the oldest overall, so that a peer
 /// cannot flush the list with failing requests.

@@ -9,6 +9,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
+use keyless_signer::wire::refusal::Refusal;
 use tss_wallet::{DkgError, MemberId, Outgoing, PartyIndex, Recipient};
 
 use crate::env::{Instant, sleep};
@@ -25,7 +26,6 @@ use crate::timeouts::{
 };
 use crate::wire::contributions::Contributions;
 use crate::wire::extension::Notice;
-use crate::wire::refusal::Refusal;
 use crate::wire::version::Feature;
 use crate::wire::{Blob, Message, SessionHeader};
 

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use keyless_signer::wire::refusal::Refusal;
 use tss_wallet::MemberId;
 
 use crate::error::{Missing, QuorumError};
@@ -10,7 +11,6 @@ use crate::session::clock::Deadline;
 use crate::session::table::SessionStep;
 use crate::wire::Message;
 use crate::wire::contributions::Contributions;
-use crate::wire::refusal::Refusal;
 
 /// What became of the question at a member. Each member yields exactly one.
 pub enum Reply {

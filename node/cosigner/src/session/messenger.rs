@@ -6,6 +6,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
 use keyless_p2p::cosigners::{Carrier, DownReason, FrameGroup, LinkStatus, peer_id_of};
+use keyless_signer::wire::approval::Provenance;
+use keyless_signer::wire::refusal::Refusal;
 use parking_lot::Mutex;
 use tss_wallet::{Epoch, MemberId, SessionId, SigningIdentity, WalletId};
 
@@ -17,8 +19,6 @@ use crate::session::admission::pace::Pacer;
 use crate::session::admission::rate::CountedBytes;
 use crate::session::outages::Outages;
 use crate::timeouts::{MAX_ROUND_TRIP, SUSPICION_TTL};
-use crate::wire::approval::Provenance;
-use crate::wire::refusal::Refusal;
 use crate::wire::version::{Feature, Negotiated};
 use crate::wire::{self, Message, SessionHeader, SignRequest};
 

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bitcoin::Txid;
+use keyless_signer::wire::refusal::Refusal;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::timeout_at;
@@ -27,7 +28,6 @@ use crate::session::table::ended::EndedSessions;
 use crate::session::table::mailbox::Mailbox;
 use crate::session::turns::SigningTurns;
 use crate::timeouts::{OWN_SESSION_ACTIVE, PEER_SESSION_ACTIVE};
-use crate::wire::refusal::Refusal;
 
 pub use crate::session::capacity::{CONCURRENT_SIGNATURES, MAX_SESSIONS, MAX_SESSIONS_PER_PEER};
 pub use crate::session::table::mailbox::{FRAMES_PER_MEMBER, Inbound};

@@ -9,16 +9,16 @@
 //! fragments. A wrong fragment is proven to all members by what its dealer signed along with it. Key generation stores
 //! no accusation, because the wallet has no database yet; its error names the culprit.
 
+use keyless_signer::error::state::StateError;
+use keyless_signer::schema::keys::ACCUSATION_PREFIX;
+use keyless_signer::schema::rows::{self, encode};
 use tss_wallet::audit::{self, Entry};
 use tss_wallet::sign::Verdict;
 use tss_wallet::store::{Batch, Sync};
 use tss_wallet::{DkgError, Family, MemberId, SignError, WalletDb};
 
 use crate::env::Observer;
-use crate::error::state::StateError;
 use crate::schema::accusation::Accusation;
-use crate::schema::keys::ACCUSATION_PREFIX;
-use crate::schema::rows::{self, encode};
 use crate::share::epoch::EpochState;
 use crate::share::report;
 
@@ -127,18 +127,14 @@ pub fn accusations(share_state: &EpochState) -> Result<Vec<Accusation>, StateErr
 mod tests {
     #![allow(clippy::unwrap_used)]
     use crate::schema::accusation::HEADS_LEFT;
-    use crate::schema::accusation::KINDS;
-    use crate::session::evidence::EVIDENCE_BYTES;
-    use crate::session::evidence::Evidence;
-    use crate::session::evidence::MAX_ENVELOPES;
-    use tss_wallet::Head;
-    use tss_wallet::SessionId;
     use tss_wallet::sign::largest_message;
     use tss_wallet::wallet::keychain::{AddressType, Branch, ChainId, KeyId};
-    use tss_wallet::{Epoch, PartyIndex, SignItem, SigningIdentity, WalletId};
+    use tss_wallet::{Epoch, Head, PartyIndex, SessionId, SignItem, SigningIdentity, WalletId};
 
     use super::*;
+    use crate::schema::accusation::KINDS;
     use crate::session::admission::rate::{ByteQuota, MEMBER_BYTES, SPARE_BYTES};
+    use crate::session::evidence::{EVIDENCE_BYTES, Evidence, MAX_ENVELOPES};
     use crate::session::table::{CONCURRENT_SIGNATURES, MAX_SESSIONS_PER_PEER};
     use crate::wire::{self, Blob, Frame, Message, SessionHeader};
 

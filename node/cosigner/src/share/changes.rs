@@ -10,17 +10,17 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use keyless_signer::lifecycle::{Event, State};
+use keyless_signer::wire::course::{Ask, Ending};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tss_wallet::keys::fallback::FallbackTerms;
 use tss_wallet::{Epoch, MemberId, PublicKeys, Roster, SessionId, WalletId};
 use zeroize::Zeroizing;
 
-use crate::lifecycle::{Event, State};
 use crate::share::changes::stored::StoredChange;
 use crate::share::changes::wait::Wait;
 use crate::share::journal::{Journal, JournalFile};
-use crate::wire::course::{Ask, Ending};
 
 /// The most finished changes that stay listed, and the most of them that are still listed after a restart.
 const MAX_FINISHED: usize = 256;

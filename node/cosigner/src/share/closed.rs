@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
+use keyless_signer::wire::counter::CounterValue;
+use keyless_signer::wire::freeze::FreezeRecord;
 use parking_lot::Mutex;
 use tss_wallet::WalletId;
 use tss_wallet::store::Ban;
 
 use crate::env::Instant;
 use crate::timeouts::DIRECTORY_QUIET;
-use crate::wire::counter::CounterValue;
-use crate::wire::freeze::FreezeRecord;
 
 /// The state that binds every copy of a share that this process opens later.
 #[derive(Clone)]

@@ -1,11 +1,10 @@
 //! The epochs of this member's recorded paper share and last backup.
 
+use keyless_signer::error::state::StateError;
+use keyless_signer::schema::keys::{LAST_BACKUP, PAPER_EPOCH};
+use keyless_signer::state::rosters::rosters;
+use keyless_signer::wire::warnings::{ShareCopies, ShareCopy};
 use tss_wallet::{Epoch, Family, PublicKeys, WalletDb};
-
-use crate::error::state::StateError;
-use crate::schema::keys::{LAST_BACKUP, PAPER_EPOCH};
-use crate::share::rosters::rosters;
-use crate::wire::warnings::{ShareCopies, ShareCopy};
 
 /// A malformed row counts as no copy.
 pub fn recorded(db: &WalletDb, now: &PublicKeys) -> Result<ShareCopies, StateError> {

@@ -4,15 +4,14 @@ use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
-use tss_wallet::seal::{Protection, SealKey};
+use keyless_signer::error::state::{StateError, UnreadableRow};
+use keyless_signer::schema::keys::{CEREMONY, INVITATION, RESTORED};
+use keyless_signer::schema::rows;
+use keyless_signer::share::key::SealingKey;
+use tss_wallet::seal::Protection;
 use tss_wallet::store::{Batch, Sync};
 use tss_wallet::{Family, MemberId, ShareStore, WalletDb, WalletId};
 
-use crate::env::entropy;
-use crate::error::state::{StateError, UnreadableRow};
-use crate::schema::keys::{CEREMONY, INVITATION, RESTORED};
-use crate::schema::rows;
-use crate::share::sealed::nonce;
 use crate::wire::Invitation;
 
 /// The marker file that says that all members have their shares, so the wallet is active.
@@ -123,9 +122,8 @@ pub fn adopt_share(store: &ShareStore, brought: &Path, seal_key: &Path) -> Resul
     if let Protection::Passphrase(_) = store.protection()? {
         return Ok(());
     }
-    let random: [u8; 32] = entropy::bytes();
-    let own = SealKey::load_or_create(seal_key, &random)?;
-    Ok(store.reseal(&SealKey::load(brought)?, &own, nonce)?)
+    let own = SealingKey::load_or_create(seal_key)?;
+    Ok(SealingKey::load(brought)?.reseal(store, &own)?)
 }
 
 /// Whether the database holds a share of this member.

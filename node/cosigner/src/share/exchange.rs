@@ -5,14 +5,14 @@ mod contact;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use keyless_signer::env::rate::Bucket;
+use keyless_signer::wire::facts::{Fact, LogId, Position};
 use parking_lot::Mutex;
 use tss_wallet::MemberId;
 
 use crate::env::Instant;
-use crate::session::admission::rate::Bucket;
 use crate::share::facts::size_of_fact;
 use crate::timeouts::MAINTENANCE_INTERVAL;
-use crate::wire::facts::{Fact, LogId, Position};
 use crate::wire::replication::{Digest, PAGE_BYTES};
 
 pub use self::contact::Contact;

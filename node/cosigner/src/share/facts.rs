@@ -18,14 +18,17 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bitcoin::hashes::{Hash, HashEngine, sha256};
+use keyless_signer::error::facts::FactError;
+use keyless_signer::error::state::StateError;
+use keyless_signer::schema::keys::{FACT_PREFIX, LOG_HEAD_PREFIX, UNAPPLIED_PREFIX};
+use keyless_signer::schema::rows;
+use keyless_signer::state::replica::Replica;
+use keyless_signer::wire::course::PAYMENT;
+use keyless_signer::wire::facts::{Fact, FactId, LogId, MAX_SUPERSEDED, Position, Topic};
 use parking_lot::Mutex;
 use tss_wallet::store::{Batch, Sync};
 use tss_wallet::{Family, MemberId, SigningIdentity, WalletDb, WalletId};
 
-use crate::error::facts::FactError;
-use crate::error::state::StateError;
-use crate::schema::keys::{FACT_PREFIX, LOG_HEAD_PREFIX, UNAPPLIED_PREFIX};
-use crate::schema::rows;
 use crate::share::facts::backlog::{Backlog, postponed_row_key, unapplied_row_key};
 use crate::share::facts::cache::Cache;
 use crate::share::facts::dead_locks::Compactions;
@@ -33,8 +36,6 @@ use crate::share::facts::log::{FACT, LogHead, read_fact, restore_index};
 use crate::share::facts::open_payments::{ChangedPayments, payment_id};
 use crate::share::facts::update::{Logs, Update};
 use crate::wire::Blob;
-use crate::wire::course::PAYMENT;
-use crate::wire::facts::{Fact, FactId, LogId, MAX_SUPERSEDED, Position, Topic};
 use crate::wire::replication::{Digest, Head, Page, Range};
 
 pub use self::backlog::MAX_UNAPPLIED;
@@ -68,6 +69,24 @@ pub struct FactStore {
     logs: Mutex<Logs>,
     /// The payment requests that were open when last read. Locked before `logs`.
     open_payments: Mutex<BTreeSet<[u8; 32]>>,
+}
+
+impl Replica for FactStore {
+    fn versions(&self, topic: Topic, subject: &[u8]) -> Result<Vec<Fact>, FactError> {
+        Self::versions(self, topic, subject)
+    }
+
+    fn with_prefix(&self, topic: Topic, subject_prefix: &[u8]) -> Result<Vec<Fact>, FactError> {
+        Self::with_prefix(self, topic, subject_prefix)
+    }
+
+    fn cached(&self, topic: Topic, subject_prefix: &'static [u8]) -> Result<Arc<[Fact]>, FactError> {
+        Self::cached(self, topic, subject_prefix)
+    }
+
+    fn authors(&self) -> BTreeSet<MemberId> {
+        Self::authors(self)
+    }
 }
 
 impl FactStore {

@@ -2,11 +2,10 @@
 
 use std::collections::{BTreeMap, HashSet};
 
+use keyless_signer::schema::keys::GOSSIPED_PAYMENTS_PREFIX;
+use keyless_signer::wire::idempotency::GossipedPayment;
 use tss_wallet::store::StoreError;
 use tss_wallet::{Family, MemberId, WalletDb};
-
-use crate::schema::keys::GOSSIPED_PAYMENTS_PREFIX;
-use crate::wire::idempotency::GossipedPayment;
 
 /// Maximum records per gossip message, and stored per sender: 280 kB.
 pub(crate) const MAX_PAYMENTS: usize = 4_096;

@@ -3,13 +3,12 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use keyless_signer::error::state::StateError;
+use keyless_signer::schema::keys::{DEALERS_PREFIX, JOINING};
+use keyless_signer::schema::records::Dealers;
+use keyless_signer::schema::rows;
 use tss_wallet::store::{Batch, StoreError, Sync};
 use tss_wallet::{Family, MemberId, PublicKeys, RedealParams, ShareStore, WalletDb, WalletId};
-
-use crate::error::state::StateError;
-use crate::schema::keys::{DEALERS_PREFIX, JOINING};
-use crate::schema::records::Dealers;
-use crate::schema::rows;
 
 pub(crate) const DEALERS: &str = "the dealers of a share";
 

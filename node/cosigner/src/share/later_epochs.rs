@@ -11,8 +11,6 @@ pub struct LaterEpochs {
     claimed: AtomicU32,
     /// The later epoch that enough members have proved; 0 for none.
     shown_later: AtomicU32,
-    /// The quorum has continued without this member.
-    out: AtomicBool,
     /// The automatic request for a later epoch's share has failed, or waits for approval.
     repair_stalled: AtomicBool,
     /// How many missed refreshes the log has reported.
@@ -25,8 +23,8 @@ pub struct LaterEpochs {
 
 impl LaterEpochs {
     pub(crate) fn new(own: Epoch) -> Self {
-        let (claimed, shown_later, out, repair_stalled, told_missed, told_later) = Default::default();
-        Self { own, claimed, shown_later, out, repair_stalled, told_missed, told_later, successor: Mutex::default() }
+        let (claimed, shown_later, repair_stalled, told_missed, told_later) = Default::default();
+        Self { own, claimed, shown_later, repair_stalled, told_missed, told_later, successor: Mutex::default() }
     }
 
     pub(crate) fn note_successor(&self, keys: &PublicKeys) {
@@ -46,15 +44,6 @@ impl LaterEpochs {
     pub fn later_epoch(&self) -> Option<Epoch> {
         let claimed = Epoch(self.claimed.load(Ordering::Relaxed));
         (claimed > self.own).then_some(claimed)
-    }
-
-    pub(crate) fn set_out(&self, out: bool) {
-        self.out.store(out, Ordering::Relaxed);
-    }
-
-    /// Whether the quorum has moved to an epoch without this member.
-    pub fn is_out(&self) -> bool {
-        self.out.load(Ordering::Relaxed)
     }
 
     pub(crate) fn set_repair_stalled(&self, stalled: bool) {

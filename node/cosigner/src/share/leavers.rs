@@ -3,15 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use keyless_signer::schema::rows;
+use keyless_signer::state::replica::reports;
+use keyless_signer::state::rosters::rosters;
+use keyless_signer::wire::refusal::peer_name;
+use keyless_signer::wire::warnings::FormerRosters;
 use tss_wallet::MemberId;
 
-use crate::schema::rows;
 use crate::share::epoch::EpochState;
 use crate::share::registry::Shares;
-use crate::share::rosters::rosters;
-use crate::share::warnings::reports;
-use crate::wire::refusal::peer_name;
-use crate::wire::warnings::FormerRosters;
 
 /// Nodes that must not get a share of a new wallet unnoticed, each with the names of the wallets concerned.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

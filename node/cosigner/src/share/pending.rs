@@ -3,16 +3,15 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use keyless_signer::error::state::StateError;
+use keyless_signer::schema::keys::KEYGEN_ACKNOWLEDGEMENTS;
+use keyless_signer::schema::rows;
+use keyless_signer::share::key::SealingKey;
 use parking_lot::{Mutex, MutexGuard};
 use tss_wallet::keys::Certificate;
-use tss_wallet::seal::SealKey;
 use tss_wallet::store::{Batch, ShareStore, ShareStoreError, Sync};
 use tss_wallet::{Family, MemberId, PublicKeys, SessionId, SigningIdentity, WalletDb, WalletId};
 
-use crate::error::state::StateError;
-use crate::schema::keys::KEYGEN_ACKNOWLEDGEMENTS;
-use crate::schema::rows;
-use crate::share::sealed::nonce;
 use crate::wire::acknowledgement::Acknowledgements;
 use crate::wire::{Invitation, KeygenProgress};
 
@@ -101,7 +100,7 @@ impl Pending {
         let mut acks = self.acknowledgements();
         if acks.is_none() && self.decided() != Some(Fate::Dropped) {
             let store = ShareStore::new(Arc::clone(&self.db), self.identity.member_id());
-            let share = store.switch(certificate, &SealKey::load(&self.seal_key)?, &nonce())?;
+            let share = SealingKey::load(&self.seal_key)?.activate_pending(&store, certificate)?;
             *acks = Some(Acknowledgements::new((**share.public()).clone(), &self.identity));
         }
         Ok(())

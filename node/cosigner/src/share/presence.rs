@@ -7,6 +7,9 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use keyless_signer::error::state::StateError;
+use keyless_signer::schema::keys::LAST_SEEN;
+use keyless_signer::schema::rows;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tss_wallet::store::{Batch, Sync};
@@ -14,9 +17,6 @@ use tss_wallet::{Epoch, Family, MemberId, WalletDb};
 
 use crate::env::Instant;
 use crate::error::Absence;
-use crate::error::state::StateError;
-use crate::schema::keys::LAST_SEEN;
-use crate::schema::rows;
 
 /// How far the stored time of a connected member may lag.
 const STORE_EVERY_SECONDS: u64 = 600;

@@ -4,9 +4,9 @@
 //! reader skips a notice that it does not know, and a field that it does not know if the tag is odd. An unknown even tag changes
 //! the meaning of the message, so the message is rejected.
 
+use keyless_signer::wire::blob::Blob;
 use serde::{Deserialize, Serialize};
 
-use crate::wire::blob::Blob;
 use crate::wire::error::WireError;
 
 /// On `Message::Sign`, without a value: the signers re-randomize R.

@@ -6,14 +6,15 @@
 
 use bitcoin::Network;
 use bitcoin::p2p::Magic;
+use keyless_signer::wire::approval::Provenance;
 use tss_wallet::keys::fallback::Fallback;
 use tss_wallet::sign::{EcdsaMode, LowR};
 use tss_wallet::{Envelope, Epoch, Expected, MemberId, SessionId, SigningIdentity, WalletId};
 
-use crate::wire::approval::{Provenance, Replaced};
 use crate::wire::error::WireError;
 use crate::wire::idempotency::KeyUses;
 use crate::wire::imports::ProposedImports;
+use crate::wire::referral::Replaced;
 use crate::wire::{Blob, Invitation, Message, SignRequest, extension};
 
 const OPENS: u8 = 1;

@@ -1,7 +1,8 @@
 //! The payloads that lease idempotency keys and report the payments made under them.
 
-use bitcoin::hashes::{Hash, sha256};
+use bitcoin::hashes::Hash;
 use bitcoin::{Amount, OutPoint, TxOut, Txid};
+use keyless_signer::wire::idempotency::PaymentClaim;
 use serde::{Deserialize, Serialize};
 use tss_wallet::roster::MAX_MEMBERS;
 pub use tss_wallet::wallet::spend::replacement::unsigned_txid;
@@ -9,16 +10,8 @@ use tss_wallet::{SessionId, WalletId};
 
 use crate::wire::{Blob, at_most};
 
-/// Maximum length of an idempotency key, in bytes.
-pub const MAX_KEY_BYTES: usize = 255;
-
 /// The most uses in related wallets that one answer reports, and the most transactions of each.
 pub const MAX_KEY_USES: usize = 8;
-
-/// The hash by which members refer to an idempotency key.
-pub fn digest(name: &str) -> [u8; 32] {
-    sha256::Hash::hash(name.as_bytes()).to_byte_array()
-}
 
 /// A coordinator's request to lease an idempotency key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,15 +27,6 @@ impl KeyRequest {
     pub const fn is_look_up(&self) -> bool {
         self.seconds == 0
     }
-}
-
-/// The last transaction that a member signed, or tried to sign, under an idempotency key.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PaymentClaim {
-    /// The txid before signing.
-    pub txid: Txid,
-    /// The inputs common to all transactions under the key.
-    pub inputs: Vec<OutPoint>,
 }
 
 /// A member's answer to a lease request.
@@ -86,12 +70,3 @@ pub struct RelatedPayment {
 /// The wire form of [`KeyAnswer::related`].
 #[derive(Deserialize)]
 pub(super) struct KeyUses(#[serde(deserialize_with = "at_most::<MAX_KEY_USES, _, _>")] pub Vec<KeyUse>);
-
-/// A payment that was signed under an idempotency key.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct GossipedPayment {
-    /// The digest of the idempotency key.
-    pub name: [u8; 32],
-    /// A coin spent by every transaction signed under the key, and by any fee-bumped replacement.
-    pub input: OutPoint,
-}

@@ -1,10 +1,9 @@
 //! What a reshare proposal says about imported keys. It travels as a field after the message.
 
 use bitcoin::secp256k1::PublicKey;
+use keyless_signer::wire::blob::{Blob, at_most};
 use serde::{Deserialize, Serialize};
 use tss_wallet::redeal::{MAX_IMPORT_RECORDS, MAX_IMPORTED_SHARES};
-
-use crate::wire::blob::{Blob, at_most};
 
 /// The imported keys of a proposal. Empty for a wallet without any, and when only dealers take part and nothing is added.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

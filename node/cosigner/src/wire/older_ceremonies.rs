@@ -3,9 +3,9 @@
 //! Such members pay and lease addresses with this one. Ceremonies wait until they are upgraded, so that every new epoch signs
 //! only in `EcdsaMode::V2`.
 
+use keyless_signer::wire::refusal::Refusal;
 use tss_wallet::MemberId;
 
-use crate::wire::refusal::Refusal;
 use crate::wire::version::OLDEST_PROTOCOL;
 use crate::wire::{PROTOCOL_VERSION, Proposal};
 

@@ -1,10 +1,9 @@
 //! The messages by which members compare their facts and send the missing ones (ADR 29).
 
 use bitcoin::{BlockHash, Txid};
+use keyless_signer::wire::blob::{Blob, at_most, few};
+use keyless_signer::wire::facts::{Fact, LogId, Position};
 use serde::{Deserialize, Deserializer, Serialize};
-
-use crate::wire::blob::{Blob, at_most, few};
-use crate::wire::facts::{Fact, LogId, Position};
 
 /// The number of facts that one fingerprint covers.
 pub const CHUNK_FACTS: usize = 256;

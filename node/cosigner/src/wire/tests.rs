@@ -1,12 +1,11 @@
 #![allow(clippy::unwrap_used, clippy::panic)]
 use tss_wallet::wallet::keychain::{AddressType, Branch};
 
+use keyless_signer::wire::blob::MAX_BLOBS;
+use tss_wallet::sign::LowR;
 use tss_wallet::{Envelope, EnvelopeError, SigningIdentity};
 
-use tss_wallet::sign::LowR;
-
 use super::*;
-use crate::wire::blob::MAX_BLOBS;
 
 fn header() -> SessionHeader {
     let alice = SigningIdentity::from_seed(&[1; 32]).member_id();
@@ -113,4 +112,12 @@ fn a_notice_of_an_unknown_kind_is_read_in_and_outside_a_session() {
     let frame = Frame::parse(seal(&alice, &header(), 0, bob, &notice).unwrap()).unwrap();
     assert_eq!(open(&frame.envelope, bob, alice.member_id(), &header()), Ok(notice.clone()));
     assert_eq!(open_first(&frame, bob, alice.member_id()), Ok((header(), notice)));
+}
+
+#[test]
+fn the_signer_names_a_member_by_its_libp2p_peer_id() {
+    for key in [[0; 32], [0x5a; 32], [0xff; 32]] {
+        let name = keyless_signer::wire::refusal::peer_name(&tss_wallet::MemberId(key));
+        assert_eq!(name, keyless_p2p::cosigners::peer_id_of(key).to_string());
+    }
 }

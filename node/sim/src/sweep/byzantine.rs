@@ -1,8 +1,8 @@
 //! A Byzantine member: a real member whose outgoing messages are changed, and signed again with its identity.
 
 use bitcoin::{Amount, Psbt};
-use keyless_cosigner::wire::refusal::Refusal;
 use keyless_cosigner::wire::{Blob, CoinChoice, Message, SessionHeader, SignRequest, Subject};
+use keyless_signer::wire::refusal::Refusal;
 use rand::Rng;
 use rand::seq::{IteratorRandom, SliceRandom};
 use rand_chacha::ChaCha8Rng;

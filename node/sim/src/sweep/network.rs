@@ -7,10 +7,11 @@ use std::sync::Arc;
 use bitcoin::hashes::{Hash, sha256};
 use keyless_cosigner::env::Observer;
 use keyless_cosigner::wire::Message;
-use keyless_cosigner::wire::refusal::{Refusal, peer_name};
 use keyless_p2p::cosigners::memory::Fate;
-use keyless_p2p::cosigners::{Carrier, Multiaddr, PeerId, PeerStatus, SendError, public_key_of};
-use keyless_p2p::cosigners::{FrameGroup, LinkStatus};
+use keyless_p2p::cosigners::{
+    Carrier, FrameGroup, LinkStatus, Multiaddr, PeerId, PeerStatus, SendError, public_key_of,
+};
+use keyless_signer::wire::refusal::{Refusal, peer_name};
 use parking_lot::Mutex;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;

@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use keyless_cosigner::share::warnings::reports;
-use keyless_cosigner::wire::refusal::peer_name;
-use keyless_cosigner::wire::warnings::BackupKeyInUse;
 use keyless_recovery_key::KeyFingerprint;
 use keyless_rpc::wallet::backend::{Warning, WarningKind};
+use keyless_signer::state::replica::reports;
+use keyless_signer::wire::refusal::peer_name;
+use keyless_signer::wire::warnings::BackupKeyInUse;
 use tss_wallet::MemberId;
 
 use crate::quorum::Keys;

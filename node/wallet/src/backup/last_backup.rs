@@ -2,10 +2,10 @@
 //! descriptor was registered.
 
 use keyless_cosigner::EpochState;
-use keyless_cosigner::error::state::StateError;
-use keyless_cosigner::schema::keys::LAST_BACKUP;
-use keyless_cosigner::share::enforcer::policy_change::last_tightening;
 use keyless_rpc::wallet::backend::{BackupStatus, Warning, WarningKind};
+use keyless_signer::error::state::StateError;
+use keyless_signer::policy::enforcer::policy_change::last_tightening;
+use keyless_signer::schema::keys::LAST_BACKUP;
 use tss_wallet::policy::REGISTERED_DESCRIPTORS;
 use tss_wallet::seal::Protection;
 use tss_wallet::store::{Batch, StoreError, Sync};

@@ -5,10 +5,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use keyless_cosigner::protocol::reshare;
-use keyless_cosigner::schema::keys::{
+use keyless_durable as durable;
+use keyless_signer::schema::keys::{
     ENCRYPTED_BACKUP, LOG_INDEX_OMITTED, LOG_INDEX_PREFIX, SCHEDULED_FULL_POLICY, SCHEDULED_POLICY,
 };
-use keyless_durable as durable;
 use tss_wallet::{Family, ShareStore, WalletDb};
 
 use crate::backup::last_backup::BackupStamp;

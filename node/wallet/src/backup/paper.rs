@@ -1,11 +1,11 @@
 //! The record of this member's paper share, and the warning that a change of members has outdated it.
 
 use keyless_cosigner::EpochState;
-use keyless_cosigner::error::state::StateError;
 use keyless_cosigner::protocol::warnings::publish_copies;
-use keyless_cosigner::schema::keys::{PAPER_DESCRIPTORS, PAPER_EPOCH};
-use keyless_cosigner::share::rosters;
 use keyless_rpc::wallet::backend::{PaperStatus, Warning, WarningKind};
+use keyless_signer::error::state::StateError;
+use keyless_signer::schema::keys::{PAPER_DESCRIPTORS, PAPER_EPOCH};
+use keyless_signer::state::rosters;
 use tss_wallet::store::{Batch, Sync};
 use tss_wallet::{Epoch, Family};
 

@@ -3,9 +3,11 @@
 use std::path::Path;
 
 use keyless_cosigner::EpochState;
-use keyless_cosigner::error::state::StateError;
+use keyless_signer::error::state::StateError;
+use keyless_signer::share::backup::VerifiedShare;
+use keyless_signer::share::key::SealingKey;
 use tss_wallet::Family;
-use tss_wallet::seal::{self, Protection, SealContext, SealKey};
+use tss_wallet::seal::{self, Protection, SealContext};
 use zeroize::Zeroizing;
 
 use crate::backup::BackupError;
@@ -14,9 +16,6 @@ use crate::backup::mounted::DiskError;
 use crate::disk::archive::ArchiveError;
 use crate::disk::unpacked::{UnpackedError, UnpackedShare, with_unpacked};
 use crate::node_files::NodeFiles;
-
-/// The row of the sealed share (`reference/backup-format.md`).
-const ACTIVE_SHARE: &[u8] = b"active/share";
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum AutomaticBackupError {
@@ -39,8 +38,8 @@ pub(super) enum AutomaticBackupError {
 /// A backup of the share in use.
 pub(super) struct Checked {
     pub stamp: BackupStamp,
-    /// The plaintext of its share. `None` while the share is locked, and the backup is then not verified.
-    pub share: Option<Zeroizing<Vec<u8>>>,
+    /// `None` while the share is locked, and the backup is then not verified.
+    pub share: Option<VerifiedShare>,
 }
 
 impl Checked {
@@ -57,32 +56,25 @@ impl Checked {
                 return Err(AutomaticBackupError::OtherShare);
             }
             let stamp = BackupStamp::of_store(&copy.store, &copy.db, copy.keys.epoch)?;
-            Ok(Self { stamp, share: unseal(&copy, share_state, passphrase)? })
+            Ok(Self { stamp, share: verify(&copy, share_state, passphrase)? })
         };
         with_unpacked(files, file, check).await?
     }
 }
 
-/// Checks the copy's share against its public keys, and returns the plaintext.
-fn unseal(
+/// Checks the copy's share against its public keys.
+fn verify(
     copy: &UnpackedShare,
     share_state: &EpochState,
     passphrase: Option<&str>,
-) -> Result<Option<Zeroizing<Vec<u8>>>, AutomaticBackupError> {
-    let sealed = copy.db.get(Family::Share, ACTIVE_SHARE).map_err(UnpackedError::from)?;
-    let sealed = sealed.ok_or(UnpackedError::NoShare)?;
-    let kind = format!("share/{}", copy.keys.epoch);
-    let context = SealContext { wallet: &copy.keys.wallet, member: &copy.member, kind: &kind };
-    match (passphrase, seal::protection_of(&sealed).map_err(UnpackedError::from)?) {
+) -> Result<Option<VerifiedShare>, AutomaticBackupError> {
+    let key = match (passphrase, copy.store.protection().map_err(UnpackedError::from)?) {
         (Some(passphrase), Protection::Passphrase(params)) => {
-            let open = || -> Result<_, UnpackedError> {
-                let key = SealKey::from_passphrase(passphrase.as_bytes(), params)?;
-                copy.prove_with(&key)?;
-                Ok(seal::open(&key, &context, &sealed)?)
-            };
-            Ok(Some(open()?))
+            let key = SealingKey::from_passphrase(passphrase.as_bytes(), params).map_err(UnpackedError::from)?;
+            copy.prove_with(&key)?;
+            Some(key)
         }
-        _ if share_state.secret().opens_copy(&copy.store)? => Ok(share_state.secret().unseal(&context, &sealed)?),
-        _ => Ok(None),
-    }
+        _ => share_state.secret().sealing_key()?,
+    };
+    Ok(key.map(|key| VerifiedShare::read(&copy.db, copy.member, &key)).transpose()?)
 }

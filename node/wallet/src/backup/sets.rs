@@ -6,10 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use keyless_cosigner::protocol::warnings::outdated_members;
 use keyless_cosigner::share::copies;
-use keyless_cosigner::share::warnings::reports;
-use keyless_cosigner::wire::refusal::peer_name;
-use keyless_cosigner::wire::warnings::{ShareCopies, ShareCopy};
 use keyless_rpc::wallet::backend::{Warning, WarningKind};
+use keyless_signer::state::replica::reports;
+use keyless_signer::wire::refusal::peer_name;
+use keyless_signer::wire::warnings::{ShareCopies, ShareCopy};
 use tss_wallet::MemberId;
 
 use crate::quorum::{Keys, Quorum};

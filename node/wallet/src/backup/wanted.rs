@@ -11,10 +11,11 @@ use std::path::{Path, PathBuf};
 use bitcoin::hashes::{Hash as _, sha256};
 use bitcoin::hex::DisplayHex as _;
 use keyless_cosigner::env::entropy;
-use keyless_cosigner::error::state::StateError;
 use keyless_cosigner::protocol::warnings::publish_copies;
 use keyless_p2p::cosigners::{SetupCode, peer_id_of};
-use keyless_recovery_key::{FileName, Summary, encrypt};
+use keyless_recovery_key::{FileName, Summary};
+use keyless_signer::error::state::StateError;
+use keyless_signer::share::backup::encrypt;
 
 use crate::backup::file_names;
 use crate::backup::last_backup::{self, BackupStamp};
@@ -76,7 +77,7 @@ impl Wanted {
     }
 
     pub fn is_unlocked(&self) -> bool {
-        self.keys.share_state.share().is_some()
+        !self.keys.share_state.is_locked()
     }
 
     fn file_name(&self, name: &FileName) -> PathBuf {
@@ -147,16 +148,14 @@ impl Wanted {
         let mut plain = File::open(plain)?;
         let mut contents = tempfile::tempfile_in(self.original.options.files.scratch_root())?;
         match &self.target.key {
-            Some(key) => {
-                encrypt(key, &self.summary(created, checked), plain, BufWriter::new(&contents), &mut entropy::rng())?
-            }
+            Some(key) => encrypt(key, self.summary(created), checked.share.as_ref(), plain, BufWriter::new(&contents))?,
             None => io::copy(&mut plain, &mut contents).map(drop)?,
         }
         contents.rewind()?;
         Ok(contents)
     }
 
-    fn summary(&self, created: u64, checked: &Checked) -> Summary {
+    fn summary(&self, created: u64) -> Summary {
         let Keys { quorum, share_state } = &self.keys;
         let setup = &self.original.options.setup;
         let entry = |member: tss_wallet::MemberId| {
@@ -174,7 +173,7 @@ impl Wanted {
             threshold: share_state.public().roster.threshold(),
             created,
             cosigners: share_state.others().filter_map(entry).collect(),
-            share: checked.share.as_ref().map(|share| share.to_vec()),
+            share: None,
         }
     }
 

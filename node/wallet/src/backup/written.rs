@@ -5,8 +5,8 @@ use std::io;
 use std::path::PathBuf;
 
 use bitcoin::hashes::{Hash as _, sha256};
-use keyless_cosigner::error::state::StateError;
-use keyless_cosigner::schema::keys::ENCRYPTED_BACKUP;
+use keyless_signer::error::state::StateError;
+use keyless_signer::schema::keys::ENCRYPTED_BACKUP;
 use tss_wallet::store::{Batch, Sync};
 use tss_wallet::{Family, WalletDb};
 

@@ -3,7 +3,7 @@
 //! A value abandons the transaction, and a removal says that it was sent again. Members also echo an abandonment as a default.
 //! Those of 0.2.0 echo a removal in the same way, so an echo counts only where there is no removal.
 
-use keyless_cosigner::wire::facts::Fact;
+use keyless_signer::wire::facts::Fact;
 use tss_wallet::WalletId;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,7 +31,7 @@ impl Abandonment {
 #[cfg(test)]
 mod tests {
     use keyless_cosigner::wire::Blob;
-    use keyless_cosigner::wire::facts::Topic;
+    use keyless_signer::wire::facts::Topic;
     use tss_wallet::MemberId;
 
     use super::*;

@@ -3,9 +3,9 @@
 use std::cell::Cell;
 
 use bitcoin::{Transaction, Txid};
-use keyless_cosigner::error::facts::FactError;
-use keyless_cosigner::wire::facts::Topic;
 use keyless_cosigner::{Cosigner, EpochState};
+use keyless_signer::error::facts::FactError;
+use keyless_signer::wire::facts::Topic;
 use tss_wallet::MemberId;
 use tss_wallet::wallet::Wallet;
 

@@ -17,9 +17,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use keyless_cosigner::env::{Instant, sleep};
-use keyless_cosigner::error::state::StateError;
 use keyless_cosigner::share::directory;
 use keyless_durable as durable;
+use keyless_signer::error::state::StateError;
 use tss_wallet::format::{Format, NewerFormat};
 use tss_wallet::store::{Batch, Sync};
 use tss_wallet::wallet::storage::StorageError;

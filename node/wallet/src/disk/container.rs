@@ -22,9 +22,9 @@ use std::time::Duration;
 
 use bitcoin::Network;
 use keyless_cosigner::env::{Disk, Instant, entropy, open_when_free, sleep};
-use keyless_cosigner::error::state::StateError;
 use keyless_cosigner::share::{directory, names};
 use keyless_durable as durable;
+use keyless_signer::error::state::StateError;
 use tss_wallet::WalletDb;
 use tss_wallet::store::{StoreError, is_in_use};
 

@@ -4,7 +4,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use keyless_p2p::cosigners::{Identity, IdentityError};
-use tss_wallet::seal::{Protection, SealError, SealKey, passphrase_readings};
+use keyless_signer::share::key::SealingKey;
+use tss_wallet::seal::{Protection, SealError, passphrase_readings};
 use tss_wallet::store::{ShareStoreError, StoreError};
 use tss_wallet::{MemberId, PublicKeys, ShareStore, WalletDb};
 
@@ -87,25 +88,25 @@ impl UnpackedShare {
     fn prove_exactly(&self, passphrase: Option<&str>) -> Result<Identity, UnpackedError> {
         let key = match self.store.protection()? {
             Protection::Passphrase(params) => {
-                SealKey::from_passphrase(passphrase.ok_or(UnpackedError::Locked)?.as_bytes(), params)?
+                SealingKey::from_passphrase(passphrase.ok_or(UnpackedError::Locked)?.as_bytes(), params)?
             }
             // A user who supplies a passphrase believes that it protects the backup, so report that it does not.
             Protection::KeyFile if passphrase.is_some_and(|given| !given.is_empty()) => {
                 return Err(UnpackedError::NotSealed);
             }
-            Protection::KeyFile => SealKey::load(&self.seal_key())?,
+            Protection::KeyFile => SealingKey::load(&self.seal_key())?,
         };
         self.prove_with(&key)
     }
 
     /// [`Self::prove`], with the key that seals the share.
-    pub fn prove_with(&self, key: &SealKey) -> Result<Identity, UnpackedError> {
-        self.store.unlock(key).map_err(|error| match (error, key.protection()) {
+    pub fn prove_with(&self, key: &SealingKey) -> Result<Identity, UnpackedError> {
+        key.check_opens(&self.store).map_err(|error| match (error, key.protection()) {
             (ShareStoreError::Seal(SealError::Refused), Protection::Passphrase(_)) => UnpackedError::WrongPassphrase,
             (other, _) => other.into(),
         })?;
         let identity = match ShareStore::owner(&self.db)? {
-            Some(_) => Identity::from_seed(*self.store.identity(key)?),
+            Some(_) => Identity::from_seed(*key.identity(&self.store)?),
             None => Identity::load_or_create(&self.dir.join(IDENTITY))?,
         };
         if identity.public_key() != self.member.0 {

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use keyless_cosigner::protocol::status::is_refresh_overdue;
-use keyless_cosigner::wire::refusal::peer_name;
 use keyless_rpc::wallet::backend::{HealthReason, MemberState, Warning, WarningKind};
+use keyless_signer::wire::refusal::peer_name;
 use tss_wallet::MemberId;
 
 use crate::health::members::{Members, has_share, names};

@@ -2,8 +2,8 @@
 
 use keyless_cosigner::peer_name;
 use keyless_cosigner::protocol::replication::descriptors::lacking;
-use keyless_cosigner::share::descriptors::check_signable;
 use keyless_rpc::wallet::backend::{Warning, WarningKind};
+use keyless_signer::policy::descriptors::check_signable;
 
 use crate::quorum::Keys;
 

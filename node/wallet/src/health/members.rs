@@ -7,9 +7,9 @@ use keyless_cosigner::error::Absence;
 use keyless_cosigner::protocol::freeze;
 use keyless_cosigner::protocol::warnings::failed_disks;
 use keyless_cosigner::share::presence::Reported;
-use keyless_cosigner::share::suspensions::Suspension;
-use keyless_cosigner::wire::refusal::{Refusal, peer_name};
 use keyless_rpc::wallet::backend::MemberState;
+use keyless_signer::state::suspensions::Suspension;
+use keyless_signer::wire::refusal::{Refusal, peer_name};
 use tss_wallet::policy::Denial;
 use tss_wallet::store::{DAMAGE_REMEDY, WriteFailure};
 use tss_wallet::{Epoch, MemberId};
@@ -112,7 +112,7 @@ impl Members {
         reported.retain(|member, _| core.is_member_online(member));
         // Members send no wallet status to a member that has left, which would look as if they had no share.
         let unlisted_by = reported.values().filter(|report| report.epoch.is_none()).count();
-        let is_removed = share_state.later().is_out()
+        let is_removed = share_state.is_out()
             || share_state.removed().contains_key(&me)
             || (unlisted_by > 1 && share_state.presence().is_left_behind());
         // A threshold of reports includes an honest one, and arrives before the maintenance tick has seen the certificate.
@@ -128,7 +128,7 @@ impl Members {
         let refusal = members.own_refusal(keys, failure);
         members.refusals.extend(refusal.clone().map(|refusal| (me, refusal)));
         // A repair and a confirmation both need the share unlocked, so that comes first.
-        let locked = (share_state.share().is_none() && !is_removed).then(|| {
+        let locked = (share_state.is_locked() && !is_removed).then(|| {
             let command = ["-stdinwalletpassphrase", "walletpassphrase", "86400"];
             Unready::new(MemberState::Locked, Refusal::Locked)
                 .advise("Unlock this share with walletpassphrase.", &command)

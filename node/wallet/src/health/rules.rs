@@ -1,8 +1,8 @@
 //! The rules of this member's policy that depend on members who have left or are away.
 
 use keyless_cosigner::EpochState;
-use keyless_cosigner::wire::refusal::peer_name;
 use keyless_rpc::wallet::backend::{HealthReason, Warning, WarningKind};
+use keyless_signer::wire::refusal::peer_name;
 use tss_wallet::MemberId;
 use tss_wallet::policy::{Action, Rule};
 use tss_wallet::text::escape_controls;

@@ -12,8 +12,6 @@ use zeroize::Zeroizing;
 
 use crate::quorum::Keys;
 
-const KIND: &str = "waiting import v1";
-
 /// Room for everything but the descriptor and the label.
 const FIXED_BYTES: usize = 64;
 
@@ -26,10 +24,6 @@ struct Plain<'a> {
     label: Option<&'a str>,
     range: Option<Range<u32>>,
     next_index: Option<u32>,
-}
-
-fn with_context<T>(keys: &Keys, work: impl FnOnce(&SealContext<'_>) -> T) -> T {
-    work(&SealContext { wallet: &keys.share_state.wallet(), member: &keys.quorum.core().me(), kind: KIND })
 }
 
 fn plain(request: &DescriptorRequest) -> Plain<'_> {
@@ -47,7 +41,10 @@ pub(super) fn seal(keys: &Keys, requests: &[&DescriptorRequest]) -> Result<Vec<u
         let encoded = postcard::to_slice(plain, &mut buffer[length..]);
         length += encoded.map_err(|error| QuorumError::Internal(error.to_string()))?.len();
     }
-    with_context(keys, |context| keys.share_state.secret().seal(context, &buffer[..length]))?.ok_or(QuorumError::Locked)
+    keys.share_state
+        .secret()
+        .seal_import(&keys.share_state.wallet(), &keys.share_state.member(), &buffer[..length])?
+        .ok_or(QuorumError::Locked)
 }
 
 pub(super) fn open(keys: &Keys, sealed: &[u8]) -> Result<Vec<DescriptorRequest>, QuorumError> {
@@ -57,7 +54,8 @@ pub(super) fn open(keys: &Keys, sealed: &[u8]) -> Result<Vec<DescriptorRequest>,
              the approvals still count"
         ))
     };
-    let opened = with_context(keys, |context| keys.share_state.secret().unseal(context, sealed));
+    let opened =
+        keys.share_state.secret().unseal_import(&keys.share_state.wallet(), &keys.share_state.member(), sealed);
     let opened = opened.map_err(|error| unreadable(&error))?.ok_or(QuorumError::Locked)?;
     let mut requests = Vec::new();
     let mut rest = opened.as_slice();

@@ -6,9 +6,9 @@
 use std::path::{Path, PathBuf};
 
 use keyless_cosigner::embedded::EmbeddedError;
-use keyless_cosigner::error::state::StateError;
 use keyless_cosigner::protocol::keygen;
 use keyless_cosigner::share::directory;
+use keyless_signer::error::state::StateError;
 use tss_wallet::WalletDb;
 use tss_wallet::format::NewerFormat;
 use tss_wallet::text::{escape_controls, is_display_control};

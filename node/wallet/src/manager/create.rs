@@ -14,10 +14,10 @@ use keyless_cosigner::protocol::keygen;
 use keyless_cosigner::protocol::reshare::change::{self, Repeated};
 use keyless_cosigner::share::changes::{Creation, Goal, Passphrase};
 use keyless_cosigner::share::leavers::Leavers;
-use keyless_cosigner::wire::refusal::peer_name;
 use keyless_cosigner::wire::{Invitation, NO_WALLET, PROTOCOL_VERSION};
 use keyless_cosigner::{Cosigner, QuorumError};
 use keyless_rpc::wallet::backend::{CreateWallet, Loaded as LoadOutcome, QuorumSpec};
+use keyless_signer::wire::refusal::peer_name;
 use tss_wallet::keys::fallback::{Fallback, FallbackTerms};
 use tss_wallet::{MemberId, Roster, Split};
 

@@ -9,7 +9,7 @@ use keyless_cosigner::protocol::reshare::change::{self, Repeated};
 use keyless_cosigner::protocol::reshare::{self, Request};
 use keyless_cosigner::share::changes::Goal;
 use keyless_cosigner::wire::ReshareKind;
-use keyless_cosigner::wire::refusal::Refusal;
+use keyless_signer::wire::refusal::Refusal;
 use tss_wallet::{MemberId, Roster, RosterError, Split};
 
 use crate::database::DatabaseError;
@@ -152,7 +152,7 @@ impl ShareDeletion<'_> {
         }
         let cosigner = Arc::clone(keys.quorum.core());
         if force
-            && !keys.share_state.later().is_out()
+            && !keys.share_state.is_out()
             && !reshare::others_can_sign(cosigner.transport(), &keys.share_state).await
         {
             warnings

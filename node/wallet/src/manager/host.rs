@@ -3,14 +3,17 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use bitcoin::secp256k1::PublicKey;
 use bitcoin::{Block, BlockHash, OutPoint, Transaction, Txid};
 use keyless_cosigner::protocol::gossip;
 use keyless_cosigner::share::changes::Goal;
 use keyless_cosigner::share::deferred::Awaited;
 use keyless_cosigner::share::{directory, joins};
-use keyless_cosigner::wire::idempotency::{PaymentClaim, RelatedPayment};
+use keyless_cosigner::wire::idempotency::RelatedPayment;
 use keyless_cosigner::wire::{AddressLabel, LeaseRange};
 use keyless_cosigner::{EpochState, Host, QuorumError};
+use keyless_signer::wire::idempotency::PaymentClaim;
+use tss_wallet::keys::ImportRecord;
 use tss_wallet::{MemberId, WalletDb, WalletId};
 
 use crate::backup::last_backup;
@@ -22,8 +25,6 @@ use crate::imports::record;
 use crate::manager::WalletManager;
 use crate::payments::{current, versions};
 use crate::quorum::{Keys, Quorum};
-use bitcoin::secp256k1::PublicKey;
-use tss_wallet::keys::ImportRecord;
 
 #[async_trait(?Send)]
 impl Host for WalletManager {

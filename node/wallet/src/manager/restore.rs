@@ -19,17 +19,17 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use keyless_cosigner::env::{Environment, Instant, open_when_free, sleep};
-use keyless_cosigner::error::state::StateError;
 use keyless_cosigner::protocol::keygen;
 use keyless_cosigner::protocol::reshare::restore;
 use keyless_cosigner::share::directory;
-use keyless_cosigner::share::enforcer::{PolicyEnforcer, old_state};
 use keyless_cosigner::share::names::is_path;
-use keyless_cosigner::wire::refusal::peer_name;
 use keyless_cosigner::{EpochState, Host};
 use keyless_durable as durable;
 use keyless_p2p::cosigners::PeerId;
 use keyless_rpc::wallet::backend::{Loaded as LoadOutcome, RestoreWallet};
+use keyless_signer::error::state::StateError;
+use keyless_signer::policy::enforcer::{PolicyEnforcer, old_state};
+use keyless_signer::wire::refusal::peer_name;
 use tss_wallet::store::LET_GO;
 use tss_wallet::wallet::pool;
 use tss_wallet::wallet::storage::{Durability, Storage, StorageError, Table};
@@ -38,11 +38,10 @@ use tss_wallet::{MemberId, WalletDb, WalletId};
 use crate::backup::last_backup::BackupStamp;
 use crate::chain_view::ChainView;
 use crate::core_wallet::Format;
-use crate::disk::UNVERIFIED;
 use crate::disk::archive::{self, ArchiveError, Unpack};
 use crate::disk::container::Location;
-use crate::disk::names;
 use crate::disk::unpacked::{UnpackedError, UnpackedShare, with_unpacked};
+use crate::disk::{UNVERIFIED, names};
 use crate::lost_leases;
 use crate::manager::checks::{
     UnusableCause, UnusableWallet, VerificationError, check_name, check_shared_name, ensure_same_chain, ensure_vacant,

@@ -5,11 +5,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 use keyless_cosigner::EpochState;
-use keyless_cosigner::error::state;
 use keyless_cosigner::protocol::reshare::restore;
 use keyless_cosigner::share::directory;
-use keyless_cosigner::wire::refusal::peer_name;
 use keyless_rpc::wallet::backend::BackupCheck;
+use keyless_signer::error::state;
+use keyless_signer::wire::refusal::peer_name;
 use tss_wallet::store::StoreError;
 
 use crate::backup::last_backup::BackupStamp;

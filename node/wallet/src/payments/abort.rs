@@ -1,8 +1,8 @@
 //! `abortsigningsession`. A payment's end is durable before its sessions stop, so neither a retry nor a restart revives it.
 
-use keyless_cosigner::lifecycle::Event;
 use keyless_cosigner::session::table::SessionInfo;
-use keyless_cosigner::wire::course::Ending;
+use keyless_signer::lifecycle::Event;
+use keyless_signer::wire::course::Ending;
 use tss_wallet::SessionId;
 
 use crate::database::DatabaseError;

@@ -7,15 +7,16 @@ use bitcoin::{OutPoint, Transaction, Txid};
 use keyless_cosigner::QuorumError;
 use keyless_cosigner::env::{Instant, sleep};
 use keyless_cosigner::error::{Missing, MissingList};
-use keyless_cosigner::lifecycle::{Event, State};
-use keyless_cosigner::protocol::requests::{self, record};
+use keyless_cosigner::protocol::requests;
 use keyless_cosigner::protocol::signing::coordinator::Terms;
 use keyless_cosigner::protocol::signing::endings::final_ending;
 use keyless_cosigner::protocol::signing::obstacle;
 use keyless_cosigner::protocol::signing::tracker::Owner;
-use keyless_cosigner::wire::course::Ending;
 use keyless_cosigner::wire::idempotency::unsigned_txid;
-use keyless_cosigner::wire::refusal::Refusal;
+use keyless_signer::lifecycle::{Event, State};
+use keyless_signer::records::record;
+use keyless_signer::wire::course::Ending;
+use keyless_signer::wire::refusal::Refusal;
 use tss_wallet::wallet::record::TxRecord;
 
 use crate::broadcast::Broadcaster;
@@ -23,12 +24,11 @@ use crate::broadcast::gate::withdrawal;
 use crate::chain_view::ChainView;
 use crate::failure::Failure;
 use crate::ledger::SharedLedger;
-use crate::payments::abandoned;
 use crate::payments::error::{PaymentError, WaitError};
 use crate::payments::replaceable::ensure_replaceable;
 use crate::payments::stored::Unsigned;
 use crate::payments::table::Active;
-use crate::payments::versions;
+use crate::payments::{abandoned, versions};
 use crate::quorum::{Keys, QuorumAccess};
 use crate::signer::SigningError;
 
@@ -317,7 +317,7 @@ fn missing_of(error: &PaymentError) -> Option<MissingList> {
 /// The members without which an attempt has no chance: this one if it is frozen or locked, or those that are offline if too few
 /// are connected.
 fn lacking_members(Keys { share_state, quorum }: &Keys) -> Vec<Missing> {
-    let locked = || share_state.share().is_none().then_some(Refusal::Locked);
+    let locked = || share_state.is_locked().then_some(Refusal::Locked);
     if let Some(refusal) = share_state.check_not_frozen().err().or_else(locked) {
         return vec![Missing::refused(quorum.core().me(), &refusal)];
     }

@@ -1,10 +1,10 @@
 //! Follows a signed payment through its replacements, to the version that counts now.
 
-use bitcoin::Txid;
 use bitcoin::hashes::Hash;
-use bitcoin::{OutPoint, Script, Transaction};
-use keyless_cosigner::wire::facts::Topic;
-use keyless_cosigner::wire::idempotency::{PaymentClaim, RelatedPayment, unsigned_txid};
+use bitcoin::{OutPoint, Script, Transaction, Txid};
+use keyless_cosigner::wire::idempotency::{RelatedPayment, unsigned_txid};
+use keyless_signer::wire::facts::Topic;
+use keyless_signer::wire::idempotency::PaymentClaim;
 use tss_wallet::invoice::{Invoice, Likeness};
 use tss_wallet::wallet::Wallet;
 use tss_wallet::wallet::record::TxRecord;

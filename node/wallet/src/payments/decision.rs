@@ -8,7 +8,7 @@
 //! 4. Otherwise the call pays, and spends a coin of each attempt that may still appear, so that at most one of them confirms.
 
 use bitcoin::{OutPoint, Txid};
-use keyless_cosigner::wire::idempotency::PaymentClaim;
+use keyless_signer::wire::idempotency::PaymentClaim;
 use tss_wallet::SessionId;
 use tss_wallet::invoice::{HistoryEntry, Invoice};
 

@@ -4,9 +4,9 @@
 //! has gone.
 
 use bitcoin::Txid;
-use keyless_cosigner::lifecycle::State;
-use keyless_cosigner::wire::course::BlockingCall;
 use keyless_rpc::caller::{Delivery, Reply};
+use keyless_signer::lifecycle::State;
+use keyless_signer::wire::course::BlockingCall;
 use tss_wallet::SessionId;
 
 use crate::failure::Failure;

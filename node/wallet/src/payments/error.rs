@@ -3,9 +3,9 @@
 use bitcoin::{OutPoint, Txid};
 use keyless_cosigner::QuorumError;
 use keyless_cosigner::error::MissingList;
-use keyless_cosigner::lifecycle::State;
-use keyless_cosigner::wire::course::Ending;
-use keyless_cosigner::wire::refusal::{Refusal, peer_name};
+use keyless_signer::lifecycle::State;
+use keyless_signer::wire::course::Ending;
+use keyless_signer::wire::refusal::{Refusal, peer_name};
 use tss_wallet::wallet::ClaimError;
 use tss_wallet::wallet::signing::SignatureError;
 use tss_wallet::{MemberId, SessionId};

@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 
 use bitcoin::{Amount, OutPoint};
 use keyless_cosigner::protocol::gossip::payments::latest_coins;
-use keyless_cosigner::protocol::requests::record;
-use keyless_cosigner::wire::course::Matter;
+use keyless_cosigner::protocol::requests::listing;
+use keyless_signer::records::record;
+use keyless_signer::wire::course::Matter;
 
 use crate::ledger::SharedLedger;
 use crate::payments::table::PaymentTable;
@@ -20,7 +21,7 @@ pub(crate) fn held_by_others(
     now: u64,
 ) -> (BTreeSet<OutPoint>, Amount) {
     let suspended = share_state.suspended();
-    let waiting = record::waiting_payments(quorum.core().peers(), share_state, now).into_iter().filter(|record| {
+    let waiting = listing::waiting_payments(quorum.core().peers(), share_state, now).into_iter().filter(|record| {
         share_state.index_of(&record.asker).is_some_and(|index| index != share_state.me())
             && !suspended.contains(&record.asker)
     });

@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 
 use bitcoin::{Amount, OutPoint, Script, Transaction, Txid};
 use keyless_cosigner::protocol::idempotency::KeyLease;
-use keyless_cosigner::protocol::requests::{self, record};
-use keyless_cosigner::protocol::treasury_keys;
+use keyless_cosigner::protocol::{requests, treasury_keys};
 use keyless_cosigner::timeouts::KEY_LEASE_REPLY;
-use keyless_cosigner::wire::idempotency::{KeyUse, PaymentClaim, digest};
+use keyless_cosigner::wire::idempotency::KeyUse;
 use keyless_rpc::wallet::backend::SpendRequest;
+use keyless_signer::records::record;
+use keyless_signer::wire::idempotency::{PaymentClaim, digest};
 use tss_wallet::MemberId;
 use tss_wallet::invoice::{Invoice, Likeness};
 use tss_wallet::text::escape_controls;

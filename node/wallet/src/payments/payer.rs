@@ -12,21 +12,19 @@ use std::time::Duration;
 
 use bitcoin::{Amount, OutPoint, Transaction, TxOut, Txid};
 use keyless_cosigner::env::{Instant, entropy, sleep};
-use keyless_cosigner::protocol::requests::versions::may_pay_twice;
 use keyless_cosigner::protocol::signing::coordinator::Terms;
-use keyless_cosigner::schema::approval::{OPEN_SECONDS, OPEN_SECONDS_UNATTENDED};
-use keyless_cosigner::session::table::SessionInfo;
-use keyless_cosigner::session::table::SessionStep;
+use keyless_cosigner::session::table::{SessionInfo, SessionStep};
 use keyless_cosigner::wire::CoinChoice;
-use keyless_cosigner::wire::refusal::Refusal;
 use keyless_rpc::wallet::backend::{Funded, SendNote, Sent, SpendRequest};
+use keyless_signer::records::versions::may_pay_twice;
+use keyless_signer::schema::approval::{OPEN_SECONDS, OPEN_SECONDS_UNATTENDED};
+use keyless_signer::wire::refusal::Refusal;
 use rand::Rng;
-use tss_wallet::wallet::ClaimError;
-use tss_wallet::wallet::Wallet;
 use tss_wallet::wallet::feed::SendNote as LedgerNote;
 use tss_wallet::wallet::locks::ClaimId;
 use tss_wallet::wallet::signing::{SighashChoice, SigningItem, apply_signatures};
 use tss_wallet::wallet::spend::{CoinPartition, Draft, Preferences, PresetInput, SpendError, SpendParams};
+use tss_wallet::wallet::{ClaimError, Wallet};
 
 use crate::broadcast::Broadcaster;
 use crate::broadcast::gate::withdrawal;
@@ -50,8 +48,7 @@ use crate::payments::stored::Unsigned;
 use crate::payments::table::{Active, PaymentTable};
 use crate::payments::versions::version_of;
 use crate::quorum::QuorumAccess;
-use crate::signer::Signer;
-use crate::signer::SigningError;
+use crate::signer::{Signer, SigningError};
 
 /// Maximum number of times a payment repeats coin selection because other co-signers are spending the selected coins.
 const MAX_SELECTIONS: u32 = 8;
@@ -473,7 +470,7 @@ impl Payer {
         let version = version_of(&self.ledger.lock(), tx);
         self.quorum
             .keys()
-            .is_some_and(|keys| may_pay_twice(keys.quorum.core().signer(), &keys.share_state, None, &version))
+            .is_some_and(|keys| may_pay_twice(&keys.quorum.core().signer(), &keys.share_state, None, &version))
     }
 
     fn unsigned(&self, tx: &Transaction, coins: Vec<TxOut>, note: &LedgerNote) -> Unsigned {

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use bitcoin::{OutPoint, Transaction};
 use keyless_cosigner::env::{Instant, sleep};
-use keyless_cosigner::lifecycle::State;
 use keyless_cosigner::protocol::idempotency;
 use keyless_cosigner::protocol::signing::coordinator::{Delegation, Terms};
 use keyless_cosigner::wire::CoinChoice;
 use keyless_rpc::wallet::backend::SpendRequest;
+use keyless_signer::lifecycle::State;
 use tss_wallet::wallet::ClaimError;
 use tss_wallet::wallet::locks::ClaimId;
 use tss_wallet::wallet::signing::SighashChoice;

@@ -2,9 +2,9 @@
 
 use bitcoin::Txid;
 use keyless_cosigner::protocol::signing::coordinator::{Delegation, Terms};
-use keyless_cosigner::schema::approval::{OPEN_SECONDS, OPEN_SECONDS_UNATTENDED};
 use keyless_cosigner::wire::CoinChoice;
 use keyless_rpc::wallet::backend::{Reviewed, SendNote};
+use keyless_signer::schema::approval::{OPEN_SECONDS, OPEN_SECONDS_UNATTENDED};
 use tss_wallet::wallet::feed::SendNote as LedgerNote;
 
 use crate::payments::bump::{BumpError, FeeBumper};

@@ -8,10 +8,10 @@ use std::time::Duration;
 use bitcoin::{OutPoint, Txid};
 use keyless_cosigner::env::{Instant, sleep};
 use keyless_cosigner::protocol::idempotency::{self, KeyLease};
-use keyless_cosigner::schema::approval::{OPEN_SECONDS, OPEN_SECONDS_UNATTENDED};
-use keyless_cosigner::wire::course::Ending;
 use keyless_rpc::caller::Reply;
 use keyless_rpc::wallet::backend::{FeeReason, SendNote, Sent, SpendRequest};
+use keyless_signer::schema::approval::{OPEN_SECONDS, OPEN_SECONDS_UNATTENDED};
+use keyless_signer::wire::course::Ending;
 use tss_wallet::SessionId;
 
 use crate::chain_sync::ChainSync;

@@ -1,6 +1,6 @@
 //! Owns the payments that this member has asked for, from the call to the outcome (ADR 35).
 //!
-//! Every change of state goes through [`keyless_cosigner::lifecycle`], is stored, and is then published if the payment has waited.
+//! Every change of state goes through [`keyless_signer::lifecycle`], is stored, and is then published if the payment has waited.
 //! The ledger's lock may be held while the table's is taken, never the reverse.
 
 use std::sync::Arc;
@@ -8,11 +8,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use bitcoin::Txid;
 use keyless_cosigner::env::entropy;
-use keyless_cosigner::lifecycle::{Event, State};
 use keyless_cosigner::protocol::requests;
 use keyless_cosigner::session::table::CONCURRENT_SIGNATURES;
-use keyless_cosigner::wire::course::{BlockingCalls, Ending};
 use keyless_rpc::caller::{Delivery, Reply};
+use keyless_signer::lifecycle::{Event, State};
+use keyless_signer::wire::course::{BlockingCalls, Ending};
 use parking_lot::Mutex;
 use tss_wallet::SessionId;
 use tss_wallet::store::{Batch, Sync};

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bitcoin::{Amount, OutPoint, Script, Transaction, Txid};
-use keyless_cosigner::lifecycle::{Event, State};
-use keyless_cosigner::wire::course::{Ending, Version};
 use keyless_cosigner::wire::idempotency::unsigned_txid;
 use keyless_rpc::wallet::backend::{PaymentOutcome, PaymentVersion};
+use keyless_signer::lifecycle::{Event, State};
+use keyless_signer::wire::course::{Ending, Version};
 use tss_wallet::wallet::Wallet;
 use tss_wallet::wallet::ledger::Ledger;
 use tss_wallet::wallet::record::TxRecord;

@@ -2,7 +2,7 @@
 
 use bitcoin::{OutPoint, Txid};
 use keyless_cosigner::share::facts::Precedence;
-use keyless_cosigner::wire::facts::Topic;
+use keyless_signer::wire::facts::Topic;
 use tss_wallet::wallet::outbox::Origin;
 
 use crate::broadcast::abandonment::Abandonment;

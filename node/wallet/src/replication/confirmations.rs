@@ -7,8 +7,8 @@
 use bitcoin::{Script, ScriptBuf};
 use keyless_cosigner::env::caller;
 use keyless_cosigner::protocol::replication::publish;
-use keyless_cosigner::wire::approval::COOKIE_USER;
-use keyless_cosigner::wire::facts::Topic;
+use keyless_signer::wire::approval::COOKIE_USER;
+use keyless_signer::wire::facts::Topic;
 
 use crate::database::DatabaseError;
 use crate::replication::values::{Label, LabelConfirmation, decode};

@@ -6,7 +6,7 @@ use keyless_cosigner::protocol::gossip::without_facts;
 use keyless_cosigner::protocol::replication::quota;
 use keyless_cosigner::share::facts::{FactKey, Precedence};
 use keyless_cosigner::wire::AddressLabel;
-use keyless_cosigner::wire::facts::{Fact, Topic};
+use keyless_signer::wire::facts::{Fact, Topic};
 use tss_wallet::MemberId;
 use tss_wallet::wallet::keychain::Branch;
 use tss_wallet::wallet::labels::Purpose;

@@ -3,7 +3,7 @@
 use bitcoin::consensus::{deserialize, serialize};
 use bitcoin::{OutPoint, Txid};
 use keyless_cosigner::share::facts::FactKey;
-use keyless_cosigner::wire::facts::{Fact, Topic};
+use keyless_signer::wire::facts::{Fact, Topic};
 use tss_wallet::wallet::Wallet;
 use tss_wallet::wallet::feed::SendNote;
 use tss_wallet::wallet::notes::Noted;

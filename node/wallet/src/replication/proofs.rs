@@ -8,7 +8,7 @@ use bitcoin::hashes::Hash;
 use bitcoin::{Block, BlockHash, MerkleBlock, Transaction, Txid};
 use keyless_cosigner::share::facts::{FactKey, Precedence};
 use keyless_cosigner::wire::Blob;
-use keyless_cosigner::wire::facts::Topic;
+use keyless_signer::wire::facts::Topic;
 use tss_wallet::wallet::outbox::Origin;
 use tss_wallet::wallet::record::BlockPosition;
 

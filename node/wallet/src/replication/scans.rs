@@ -5,7 +5,7 @@
 
 use bitcoin::hashes::{Hash, sha256};
 use keyless_cosigner::share::facts::{FactKey, Precedence};
-use keyless_cosigner::wire::facts::Topic;
+use keyless_signer::wire::facts::Topic;
 use tss_wallet::wallet::Wallet;
 
 use crate::replication::step::{Result, Step};

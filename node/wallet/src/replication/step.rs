@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bitcoin::{BlockHash, Txid};
-use keyless_cosigner::error::facts::FactError;
 use keyless_cosigner::protocol::replication::publish_draft;
 use keyless_cosigner::share::facts::{Draft, FactKey, Precedence};
-use keyless_cosigner::wire::facts::{Fact, Topic};
 use keyless_cosigner::{Cosigner, EpochState};
+use keyless_signer::error::facts::FactError;
+use keyless_signer::wire::facts::{Fact, Topic};
 use serde::Serialize;
 use tss_wallet::wallet::Wallet;
 use tss_wallet::wallet::feed::Touched;

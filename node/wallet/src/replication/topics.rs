@@ -3,7 +3,7 @@
 use bitcoin::Txid;
 use bitcoin::hashes::Hash;
 use keyless_cosigner::share::facts::FactKey;
-use keyless_cosigner::wire::facts::Topic;
+use keyless_signer::wire::facts::Topic;
 use tss_wallet::wallet::outbox::{Change, Origin};
 
 use crate::replication::step::{Outcome, Result, Step, key_of};

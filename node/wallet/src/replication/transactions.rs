@@ -8,7 +8,7 @@ use bitcoin::consensus::encode::{deserialize, serialize};
 use bitcoin::{Transaction, Txid};
 use keyless_cosigner::share::facts::Precedence;
 use keyless_cosigner::wire::Blob;
-use keyless_cosigner::wire::facts::Topic;
+use keyless_signer::wire::facts::Topic;
 use tss_wallet::MemberId;
 use tss_wallet::wallet::engine::satisfy::{TransactionJob, WalletInput};
 use tss_wallet::wallet::ledger::order::{MAX_ORDER, height_of};

@@ -1,11 +1,11 @@
 //! Keeps this member's log of settings complete and free of dead facts.
 
-use keyless_cosigner::error::facts::FactError;
 use keyless_cosigner::protocol::replication::{publish, quota};
-use keyless_cosigner::schema::keys::OVERFLOW_SHARED;
 use keyless_cosigner::share::facts::compaction;
-use keyless_cosigner::wire::facts::{MAX_VALUE_BYTES, Topic};
 use keyless_cosigner::{Cosigner, EpochState};
+use keyless_signer::error::facts::FactError;
+use keyless_signer::schema::keys::OVERFLOW_SHARED;
+use keyless_signer::wire::facts::{MAX_VALUE_BYTES, Topic};
 use tss_wallet::Family;
 use tss_wallet::store::{Batch, Sync};
 

@@ -4,7 +4,7 @@
 
 use bitcoin::Txid;
 use keyless_cosigner::wire::Blob;
-use keyless_cosigner::wire::facts::Fact;
+use keyless_signer::wire::facts::Fact;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tss_wallet::MemberId;
@@ -92,7 +92,7 @@ mod tests {
 
     #[test]
     fn the_facts_of_scans_match_the_golden_bytes() {
-        use keyless_cosigner::wire::facts::Topic;
+        use keyless_signer::wire::facts::Topic;
         keyless_golden::check("scan-facts", |golden| {
             golden.value("topics", &(Topic::SCAN, Topic::CONFLICT));
             golden.value(
@@ -106,7 +106,7 @@ mod tests {
     #[test]
     fn a_label_confirmation_matches_the_golden_bytes() {
         keyless_golden::check("label-confirmation", |golden| {
-            golden.value("topic", &keyless_cosigner::wire::facts::Topic::LABEL_CONFIRMATION);
+            golden.value("topic", &keyless_signer::wire::facts::Topic::LABEL_CONFIRMATION);
             golden.value("value", &LabelConfirmation { confirmed: Some("a".to_owned()), writer: Some("b".to_owned()) });
         });
     }

@@ -2,9 +2,9 @@
 
 use bitcoin::{Amount, Denomination};
 use keyless_cosigner::peer_name;
-use keyless_cosigner::share::warnings::reports;
-use keyless_cosigner::wire::warnings::RetiredFor;
 use keyless_rpc::wallet::backend::{Warning, WarningKind};
+use keyless_signer::state::replica::reports;
+use keyless_signer::wire::warnings::RetiredFor;
 
 use crate::ledger::SharedLedger;
 use crate::open_coins::{self, Tally};

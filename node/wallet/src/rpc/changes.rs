@@ -3,12 +3,12 @@
 use keyless_api::quorum::SessionState;
 use keyless_cosigner::Cosigner;
 use keyless_cosigner::protocol::reshare::remote;
-use keyless_cosigner::schema::approval::{Approval, KEY_IMPORT_RULE, Membership, Purpose};
 use keyless_cosigner::share::changes::{Change, Progress, explain};
 use keyless_p2p::cosigners::peer_id_of;
 use keyless_rpc::wallet::backend::{
     ApprovalKind, ApprovalRequest, MemberChange, RemoteMember, RemoteQuorum, RemoteWallet, ShareChange, SigningSession,
 };
+use keyless_signer::schema::approval::{Approval, KEY_IMPORT_RULE, Membership, Purpose};
 use tss_wallet::{MemberId, PublicKeys};
 
 use crate::rpc::views::pending_approval;

@@ -4,12 +4,14 @@ mod causes;
 mod quorum_causes;
 
 use keyless_cosigner::QuorumError;
-use keyless_cosigner::wire::course::Ending;
 use keyless_rpc::error::{Cause, Reason, RpcError, code};
+use keyless_signer::wire::course::Ending;
 use tss_wallet::store::reports_full_disk;
 use tss_wallet::wallet::feed::AbandonError;
 use tss_wallet::wallet::message::MessageError;
 
+use self::causes::Classify;
+pub(crate) use self::quorum_causes::reason_of_ending;
 use crate::address_pool::PoolError;
 use crate::approvals::ApprovalError;
 use crate::backup::paper::PaperError;
@@ -41,9 +43,6 @@ use crate::policy::PolicyError;
 use crate::quorum::{NoKeysError, WithStaleNote};
 use crate::retirement::RetirementError;
 use crate::signer::{SignError, SigningError};
-
-use self::causes::Classify;
-pub(crate) use self::quorum_causes::reason_of_ending;
 
 /// An error that has an RPC error code.
 trait Code {

@@ -5,23 +5,22 @@ use bitcoin::hex::{DisplayHex, FromHex};
 use bitcoin::{Psbt, Transaction};
 use keyless_cosigner::EpochState;
 use keyless_cosigner::protocol::requests;
-use keyless_cosigner::schema::approval::Answer;
-use keyless_cosigner::schema::records::VersionedPolicy;
 use keyless_cosigner::share::blame;
-use keyless_cosigner::wire::refusal::peer_name;
 use keyless_rpc::error::RpcError;
 use keyless_rpc::wallet::backend::{
     ApprovalContext, ApprovalRequest, AuditCheck, AuditEntry, Blame, Guarded, PaymentRecord, PendingApproval,
     PolicyAnswer, PolicyDelay, PolicyInfo, PolicyStatus, RequestCourse, Result,
 };
+use keyless_signer::schema::approval::Answer;
+use keyless_signer::schema::records::VersionedPolicy;
+use keyless_signer::wire::refusal::peer_name;
 use tss_wallet::MemberId;
 use tss_wallet::policy::{FullPolicy, Policy, Restrictions};
 
 use crate::approvals;
 use crate::database::DatabaseError;
 use crate::policy::local_cosigners;
-use crate::quorum::Keys;
-use crate::quorum::{NoKeysError, parse_member};
+use crate::quorum::{Keys, NoKeysError, parse_member};
 use crate::rpc::changes::approval_request;
 use crate::rpc::handle::Handle;
 use crate::rpc::requests::{approval_context, payment_record};
@@ -38,7 +37,7 @@ async fn records(handle: &Handle, of_changes: bool, count: u64, skip: u64) -> Re
     handle
         .run(async move |loaded| {
             let keys = loaded.quorum.signing_keys()?;
-            let all = requests::record::list(keys.quorum.core().peers(), &keys.share_state, of_changes, now);
+            let all = requests::listing::list(keys.quorum.core().peers(), &keys.share_state, of_changes, now);
             let shown = page(Vec::from_iter(0..all.len()), count, skip).into_iter();
             Ok::<_, NoKeysError>(shown.map(|position| payment_record(&loaded.ledger, &keys, &all, position)).collect())
         })

@@ -446,7 +446,7 @@ impl WalletHandle for Handle {
     }
 
     async fn allows_old_ecdsa(&self) -> Result<Option<bool>> {
-        self.query(async |loaded| Some(loaded.keys()?.share_state.share()?.ecdsa_modes() == EcdsaModes::All)).await
+        self.query(async |loaded| Some(loaded.keys()?.share_state.ecdsa_modes()? == EcdsaModes::All)).await
     }
 
     async fn quorum_status(&self) -> Result<QuorumStatus> {

@@ -3,8 +3,8 @@
 use keyless_api::approvals::{Obstacle, ObstacleType};
 use keyless_cosigner::peer_name;
 use keyless_cosigner::protocol::requests::obstacles;
-use keyless_cosigner::protocol::requests::record::{self, Record};
-use keyless_cosigner::wire::course::{ObstacleKind, PaymentObstacle};
+use keyless_signer::records::record::{self, Record};
+use keyless_signer::wire::course::{ObstacleKind, PaymentObstacle};
 use tss_wallet::SessionId;
 
 use crate::payments::Payments;

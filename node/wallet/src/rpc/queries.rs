@@ -11,9 +11,9 @@ use keyless_api::quorum::{LacksPredecessor, Relative, Relatives, SupersededBy};
 use keyless_api::scans::{AcceptGap, AwaitCoins, CursorLimit, LockTimeHeight};
 use keyless_api::shares::CurrentBackupFile;
 use keyless_cosigner::protocol::requests::{handover, row_notes};
-use keyless_cosigner::wire::course::RowNotes;
 use keyless_rpc::error::{RpcError, explain};
 use keyless_rpc::wallet::backend::WalletQuery;
+use keyless_signer::wire::course::RowNotes;
 use tss_wallet::wallet::spend::fees::FeeRate;
 
 use crate::database::DatabaseError;

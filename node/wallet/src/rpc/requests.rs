@@ -6,20 +6,20 @@ use bitcoin::hex::DisplayHex;
 use bitcoin::{Amount, OutPoint, Transaction, TxOut, Txid};
 use keyless_api::payments::{Original, PayerNotes};
 use keyless_cosigner::env::Chain;
-use keyless_cosigner::lifecycle::{Event, State};
-use keyless_cosigner::protocol::requests::record::{self, GivenAnswer, Record};
-use keyless_cosigner::protocol::requests::rejections::{self, Rejection, Subject};
-use keyless_cosigner::protocol::requests::row_notes;
-use keyless_cosigner::protocol::requests::versions::may_pay_twice;
-use keyless_cosigner::schema::approval::Details;
-use keyless_cosigner::validate::conflicts::conflicts;
-use keyless_cosigner::wire::approval::user_name;
-use keyless_cosigner::wire::course::{Ending, Matter, RowNotes};
+use keyless_cosigner::protocol::requests::{listing, row_notes};
 use keyless_cosigner::wire::idempotency::unsigned_txid;
 use keyless_cosigner::{EpochState, peer_name};
 use keyless_rpc::wallet::backend::{
     ApprovalContext, ApprovalKind, EarlierAnswer, Payment, PaymentRecord, RequestAnswer, RequestCourse, RequestState,
 };
+use keyless_signer::lifecycle::{Event, State};
+use keyless_signer::records::record::{self, GivenAnswer, Record};
+use keyless_signer::records::rejections::{self, Rejection, Subject};
+use keyless_signer::records::versions::may_pay_twice;
+use keyless_signer::schema::approval::Details;
+use keyless_signer::validate::conflicts::conflicts;
+use keyless_signer::wire::approval::user_name;
+use keyless_signer::wire::course::{Ending, Matter, RowNotes};
 use tss_wallet::MemberId;
 use tss_wallet::text::escape_controls;
 use tss_wallet::wallet::ledger::Ledger;
@@ -105,7 +105,7 @@ fn frozen_by(share_state: &EpochState) -> Option<String> {
 /// Notes that the current user is shown a request with its rejections.
 pub(crate) fn note_shown(Keys { quorum, share_state }: &Keys, request: &[u8; 32]) {
     let user = keyless_rpc::caller::user().as_deref().map(user_name);
-    let rejections = rejections::to_overrule(quorum.core().signer(), share_state, request);
+    let rejections = rejections::to_overrule(&quorum.core().signer(), share_state, request);
     share_state.enforcer().note_listed(request, user, rejections);
 }
 
@@ -127,17 +127,17 @@ fn payment_context(keys: &Keys, request: &[u8; 32], now: u64) -> Option<Approval
         let (question, _) = share_state.enforcer().approval(request)?;
         Some((cosigner, share_state, question))
     })?;
-    let (version, mut others) = (question.version()?, record::list(cosigner.peers(), &share_state, false, now));
+    let (version, mut others) = (question.version()?, listing::list(cosigner.peers(), &share_state, false, now));
     others.retain(|record| record.id != *request);
     let txid = question.txid?;
     let mut earlier = rejections::earlier(&share_state, &others, txid, &question.invoice(), question.asked);
-    for rejection in rejections::known(cosigner.signer(), &share_state, request, &Subject::of_question(&question)) {
+    for rejection in rejections::known(&cosigner.signer(), &share_state, request, &Subject::of_question(&question)) {
         if rejection.request != *request && !earlier.contains(&rejection) {
             earlier.push(rejection);
         }
     }
     let mut context = ApprovalContext::default();
-    context.may_pay_twice = may_pay_twice(cosigner.signer(), &share_state, Some(request), &version);
+    context.may_pay_twice = may_pay_twice(&cosigner.signer(), &share_state, Some(request), &version);
     context.earlier_answers = earlier.into_iter().map(earlier_answer).collect();
     context.notes = payer_notes(&keys.share_state, txid, &question.coordinator);
     if let Some(descriptor) = &question.details.descriptor {

@@ -8,10 +8,10 @@ use keyless_api::all_wallets::{
 };
 use keyless_cosigner::peer_name;
 use keyless_cosigner::protocol::requests::handover;
-use keyless_cosigner::schema::approval::Answer;
 use keyless_cosigner::share::changes::Goal;
 use keyless_rpc::error::{Reason, RpcError};
 use keyless_rpc::wallet::backend::{NodeQuery, ReplacementRequest, RestoreWallet, Wallets as _};
+use keyless_signer::schema::approval::Answer;
 use tss_wallet::MemberId;
 
 use crate::health::members::Members;
@@ -135,7 +135,7 @@ fn held_share(manager: &WalletManager, keys: &Keys, wallet: String, peers: &BTre
         is_embedded: matches!(keys.quorum, Quorum::Embedded(_)),
         is_frozen: share_state.freezes().record().is_frozen(),
         is_encrypted: share_state.secret().is_encrypted(),
-        is_locked: share_state.share().is_none(),
+        is_locked: share_state.is_locked(),
         is_removed: Members::of(keys, None).is_removed,
         is_unconfirmed: share_state.is_unconfirmed(),
         wallet,

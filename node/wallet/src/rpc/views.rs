@@ -6,16 +6,15 @@ use std::time::{Duration, UNIX_EPOCH};
 use bitcoin::hex::DisplayHex;
 use bitcoin::{Amount, ScriptBuf};
 use keyless_api::quorum::SessionState;
-use keyless_cosigner::lifecycle::State;
-use keyless_cosigner::schema::approval::{self, Approval, OPEN_SECONDS_UNATTENDED};
-use keyless_cosigner::session::table::SessionInfo;
-use keyless_cosigner::session::table::SessionStep;
-use keyless_cosigner::wire::refusal::peer_name;
+use keyless_cosigner::session::table::{SessionInfo, SessionStep};
 use keyless_cosigner::{Cosigner, wire};
 use keyless_p2p::cosigners::{PeerId, PeerStatus, RemoteLink, Route, peer_id_of};
 use keyless_rpc::wallet::backend::{
     Cosigner as CosignerRow, CosignerLink, Payment, PendingApproval, QuorumInfo, QuorumMember, SigningSession,
 };
+use keyless_signer::lifecycle::State;
+use keyless_signer::schema::approval::{self, Approval, OPEN_SECONDS_UNATTENDED};
+use keyless_signer::wire::refusal::peer_name;
 use tss_wallet::MemberId;
 
 use crate::chain_view::ChainView;

@@ -10,19 +10,19 @@ use bitcoin::{Network, ScriptBuf};
 use keyless_api::shares::BackupSettings;
 use keyless_cosigner::peer_name;
 use keyless_cosigner::protocol::reshare::{change, remote};
-use keyless_cosigner::schema::approval::Answer;
-use keyless_cosigner::share::approvals::AnswerError;
 use keyless_cosigner::share::leavers::Leavers;
 use keyless_cosigner::wire::PROTOCOL_VERSION;
-use keyless_cosigner::wire::course::Ending;
 use keyless_p2p::cosigners::{Carrier, SetupCode, fingerprint, public_key_of};
 use keyless_rpc::error::{Reason, RpcError};
-use keyless_rpc::wallet::backend::{ApprovalRequest, NodeQuery, RemoteWallet, Retired, ShareChange, Warning};
 use keyless_rpc::wallet::backend::{
-    BackupCheck, Cosigner, CosignerInfo, CosignerLink, CreateWallet, DecodedSetupCode, Loaded as LoadOutcome,
-    MemberLabel, Migrated, PendingApproval, Redealt, RestoreWallet, Result, SetupRequest, SetupState, SigningSession,
-    WalletHandle, WalletOnDisk, Wallets,
+    ApprovalRequest, BackupCheck, Cosigner, CosignerInfo, CosignerLink, CreateWallet, DecodedSetupCode,
+    Loaded as LoadOutcome, MemberLabel, Migrated, NodeQuery, PendingApproval, Redealt, RemoteWallet, RestoreWallet,
+    Result, Retired, SetupRequest, SetupState, ShareChange, SigningSession, WalletHandle, WalletOnDisk, Wallets,
+    Warning,
 };
+use keyless_signer::policy::approvals::AnswerError;
+use keyless_signer::schema::approval::Answer;
+use keyless_signer::wire::course::Ending;
 use tss_wallet::SessionId;
 use tss_wallet::keys::fallback::FallbackTerms;
 use zeroize::Zeroizing;

@@ -3,8 +3,8 @@
 use std::collections::{HashMap, HashSet};
 
 use bitcoin::{Network, OutPoint, Psbt, ScriptBuf, Transaction, TxOut, Witness};
-use keyless_cosigner::wire::script_input::{ScriptInput, SpendPath};
 use keyless_cosigner::wire::{Blob, InputKey, OutputKey, Subject};
+use keyless_signer::wire::script_input::{ScriptInput, SpendPath};
 use tss_wallet::keys::KeyRef;
 use tss_wallet::wallet::keychain::{AddressType, Keychains};
 

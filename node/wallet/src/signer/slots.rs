@@ -3,7 +3,7 @@
 use bitcoin::bip32::KeySource;
 use bitcoin::psbt::Input;
 use bitcoin::{Script, TxOut};
-use keyless_cosigner::wire::script_input::{ScriptInput, SpendPath};
+use keyless_signer::wire::script_input::{ScriptInput, SpendPath};
 use tss_wallet::Signature;
 use tss_wallet::keys::KeyRef;
 use tss_wallet::wallet::engine::satisfy::{InputSurvey, Slot, SlotKind};

@@ -14,19 +14,19 @@ use std::collections::BTreeSet;
 
 use bitcoin::OutPoint;
 use bitcoin::hashes::{Hash, sha256};
+use keyless_signer::error::state::StateError;
+use keyless_signer::schema::keys::{GOSSIPED_PAYMENTS_PREFIX, PAYMENTS_DIGEST_PREFIX};
+use keyless_signer::schema::rows;
+use keyless_signer::wire::idempotency::GossipedPayment;
 use parking_lot::MutexGuard;
 use tss_wallet::store::{Batch, Sync};
 use tss_wallet::{Family, MemberId};
 
-use crate::error::state::StateError;
-use crate::schema::keys::{GOSSIPED_PAYMENTS_PREFIX, PAYMENTS_DIGEST_PREFIX};
-use crate::schema::rows;
 use crate::session::admission::limits::Limits;
 use crate::session::messenger::Messenger;
 use crate::share::epoch::EpochState;
 use crate::share::gossiped::{GossipedPayments, MAX_PAYMENTS, first_of};
 use crate::share::registry::Shares;
-use crate::wire::idempotency::GossipedPayment;
 use crate::wire::replication::Digest;
 use crate::wire::{Message, SessionHeader};
 
@@ -152,7 +152,7 @@ pub fn latest_coins(share_state: &EpochState) -> Vec<OutPoint> {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use crate::wire::idempotency::digest;
+    use keyless_signer::wire::idempotency::digest;
     use tss_wallet::WalletDb;
 
     use super::*;

@@ -3,6 +3,7 @@
 //! Such a member is sent each new label once, and everything again when it connects.
 
 use bitcoin::consensus::encode::serialize;
+use keyless_signer::validate::request::LEASE_WINDOW;
 use tss_wallet::MemberId;
 use tss_wallet::wallet::keychain::KeyId;
 
@@ -11,7 +12,6 @@ use crate::protocol::replication::replicates;
 use crate::session::messenger::Messenger;
 use crate::share::epoch::EpochState;
 use crate::share::registry::Shares;
-use crate::validate::request::LEASE_WINDOW;
 use crate::wire::{AddressLabel, Blob, Message, SessionHeader};
 
 /// The maximum number of labels in one message.

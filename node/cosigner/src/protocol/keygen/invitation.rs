@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 
 use bitcoin::hashes::{Hash, HashEngine, sha256};
+use keyless_signer::schema::approval::{Approval, Membership, OPEN_SECONDS_UNATTENDED, Purpose};
+use keyless_signer::wire::refusal::{Refusal, peer_name};
 use tss_wallet::{DkgParams, Epoch, MemberId, Roster, Split};
 
 use crate::context::config::Settings;
@@ -10,11 +12,9 @@ use crate::context::parts::KeyGeneration;
 use crate::env::Chain;
 use crate::protocol::keygen::pending;
 use crate::protocol::{fallback, operator};
-use crate::schema::approval::{Approval, Membership, OPEN_SECONDS_UNATTENDED, Purpose};
-use crate::share::approvals::latest::LatestRequest;
+use crate::share::latest_approvals::LatestRequest;
 use crate::share::leavers::Leavers;
 use crate::share::names::is_safe_name;
-use crate::wire::refusal::{Refusal, peer_name};
 use crate::wire::{Invitation, PROTOCOL_VERSION, SessionHeader, older_ceremonies};
 
 pub(crate) fn roster_of(invitation: &Invitation) -> Result<Roster, Refusal> {

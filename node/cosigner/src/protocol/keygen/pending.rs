@@ -10,12 +10,13 @@ use std::path::Path;
 use std::sync::Arc;
 
 use futures::future::join_all;
+use keyless_signer::error::state::StateError;
+use keyless_signer::wire::refusal::Refusal;
 use tss_wallet::store::LET_GO;
 use tss_wallet::{Epoch, MemberId, SessionId, ShareStore};
 
 use crate::context::parts::{Custody, KeyGeneration, Transport};
 use crate::env::open_when_free;
-use crate::error::state::StateError;
 use crate::protocol::reshare::join;
 use crate::protocol::share_log::note_once;
 use crate::protocol::{custody, survey};
@@ -27,7 +28,6 @@ use crate::share::joins::{self, Join};
 use crate::share::pending::{Fate, Pending, store_acknowledgements, stored_acknowledgements};
 use crate::share::registry::Shares;
 use crate::wire::acknowledgement::Acknowledgements;
-use crate::wire::refusal::Refusal;
 use crate::wire::{KeygenProgress, Message, SessionHeader};
 
 /// Maximum number of unfinished wallets per coordinator. Each keeps a database open.

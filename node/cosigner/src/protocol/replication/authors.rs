@@ -3,15 +3,15 @@
 //! A member that joined late has not seen every earlier roster. It accepts an unknown author only if a threshold of one roster
 //! vouches for it, because one member could otherwise invent authors and fill a quota for each.
 
+use keyless_signer::error::facts::FactError;
+use keyless_signer::schema::rows;
+use keyless_signer::state::rosters;
+use keyless_signer::wire::facts::Topic;
 use tss_wallet::{MemberId, Roster};
 
 use crate::context::parts::Publishing;
-use crate::error::facts::FactError;
 use crate::protocol::replication::publish;
-use crate::schema::rows;
 use crate::share::epoch::EpochState;
-use crate::share::rosters;
-use crate::wire::facts::Topic;
 
 pub(super) fn is_author(share_state: &EpochState, author: &MemberId) -> Result<bool, FactError> {
     if share_state.is_or_was_member(author) {

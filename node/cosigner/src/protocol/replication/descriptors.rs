@@ -4,18 +4,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use keyless_signer::error::facts::FactError;
+use keyless_signer::error::state::StateError;
+use keyless_signer::policy::descriptors::{self, MAX_DESCRIPTORS};
+use keyless_signer::state::replica::reports;
+use keyless_signer::wire::warnings::DescriptorList;
 use tss_wallet::policy::REGISTERED_DESCRIPTORS;
 use tss_wallet::store::{Batch, Sync};
 use tss_wallet::{Family, MemberId};
 
 use crate::context::parts::Publishing;
-use crate::error::facts::FactError;
-use crate::error::state::StateError;
 use crate::protocol::replication::reports::{own_report, publish_report};
-use crate::share::descriptors::{self, MAX_DESCRIPTORS};
 use crate::share::epoch::EpochState;
-use crate::share::warnings::reports;
-use crate::wire::warnings::DescriptorList;
 
 /// Backups take no further descriptors from other members once they have this many.
 const MAX_REMEMBERED: usize = 4 * MAX_DESCRIPTORS;

@@ -10,24 +10,25 @@
 
 use std::sync::Arc;
 
+use keyless_signer::error::state::StateError;
+use keyless_signer::schema::rows;
+use keyless_signer::state::replica::decode;
+use keyless_signer::state::rosters;
+use keyless_signer::wire::facts::{Fact, Topic};
+use keyless_signer::wire::freeze::{Freeze, FreezeRecord, ObeyedFreeze};
+use keyless_signer::wire::refusal::peer_name;
+use keyless_signer::wire::warnings::Report;
 use tss_wallet::audit::{Entry, Kind};
 use tss_wallet::roster::MAX_MEMBERS;
 use tss_wallet::text::escape_controls;
 use tss_wallet::{MemberId, WalletId};
 
 use crate::context::parts::Publishing;
-use crate::error::state::StateError;
 use crate::protocol::replication::reports::{has_other_operators, own_report, publish_report, send_unstored};
 use crate::protocol::{lineage, replication, rollback};
-use crate::schema::rows;
 use crate::share::epoch::EpochState;
 use crate::share::exchange::Contact;
-use crate::share::warnings::decode;
-use crate::share::{report, rosters};
-use crate::wire::facts::{Fact, Topic};
-use crate::wire::freeze::{Freeze, FreezeRecord, ObeyedFreeze};
-use crate::wire::refusal::peer_name;
-use crate::wire::warnings::Report;
+use crate::share::report;
 
 /// The stored facts with the present members' records.
 pub(super) fn stored(share_state: &EpochState) -> Vec<Fact> {

@@ -6,12 +6,13 @@
 use std::sync::Arc;
 
 use bitcoin::Txid;
+use keyless_signer::error::facts::FactError;
+use keyless_signer::wire::facts::{Fact, LogId, MAX_VALUE_BYTES, Position};
 use tss_wallet::{MemberId, WalletId};
 
 use crate::context::host::HostSlot;
 use crate::context::parts::{Replication, Transport};
 use crate::env::sleep;
-use crate::error::facts::FactError;
 use crate::protocol::replication::authors::is_author;
 use crate::protocol::replication::{freezes, retirement, suspensions};
 use crate::session::channel::{Received, Session};
@@ -21,7 +22,6 @@ use crate::share::epoch::EpochState;
 use crate::share::registry::Shares;
 use crate::timeouts::{FACT_PULL_INTERVAL, FACT_REPLY, FACT_TURN, Timeout};
 use crate::wire::Message;
-use crate::wire::facts::{Fact, LogId, MAX_VALUE_BYTES, Position};
 use crate::wire::replication::{Digest, Head, PAGE_BYTES, Range, Reply, Request};
 
 #[derive(Debug)]

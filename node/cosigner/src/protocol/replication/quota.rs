@@ -2,14 +2,14 @@
 //!
 //! A call asks here before it changes anything, because the change is published only afterwards.
 
+use keyless_signer::error::facts::FactError;
+use keyless_signer::wire::facts::{Class, LogId, MAX_VALUE_BYTES};
+use keyless_signer::wire::refusal::peer_name;
 use tss_wallet::MemberId;
 
-use crate::error::facts::FactError;
 use crate::protocol::replication::sources;
 use crate::session::messenger::Messenger;
 use crate::share::epoch::EpochState;
-use crate::wire::facts::{Class, LogId, MAX_VALUE_BYTES};
-use crate::wire::refusal::peer_name;
 use crate::wire::version::Feature;
 
 /// Releases up to 0.4.0 keep this much of a log of settings, and drop its oldest facts beyond.

@@ -1,19 +1,19 @@
 //! Publishes this member's reports, the facts under [`Topic::WARNING`].
 
+use keyless_signer::error::facts::FactError;
+use keyless_signer::schema::rows;
+use keyless_signer::state::leases::MAX_UNUSED;
+use keyless_signer::state::replica::reports;
+use keyless_signer::wire::facts::{Class, Fact, LogId, Topic};
+use keyless_signer::wire::warnings::{Report, UnpaidAddresses};
 use tss_wallet::MemberId;
 
 use crate::context::config::{Layout, Settings};
 use crate::context::parts::Publishing;
-use crate::error::facts::FactError;
 use crate::protocol::replication::{publish, push, quota};
-use crate::schema::rows;
 use crate::share::epoch::EpochState;
 use crate::share::exchange::Outgoing;
-use crate::share::leases::MAX_UNUSED;
-use crate::share::warnings::reports;
 use crate::wire::Blob;
-use crate::wire::facts::{Class, Fact, LogId, Topic};
-use crate::wire::warnings::{Report, UnpaidAddresses};
 
 /// Embedded co-signers have one operator, and so nobody to tell.
 pub(crate) fn has_other_operators(settings: &Settings) -> bool {

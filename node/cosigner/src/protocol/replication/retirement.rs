@@ -3,13 +3,14 @@
 //! A copy of the identity file can sign the fact. It therefore only stops new addresses, and neither loosens the policy nor
 //! names where coins go.
 
+use keyless_signer::error::facts::FactError;
+use keyless_signer::state::replica::decode;
+use keyless_signer::wire::facts::Fact;
+use keyless_signer::wire::warnings::{Report as _, RetiredFor};
+
 use crate::context::parts::Replication;
-use crate::error::facts::FactError;
 use crate::protocol::replication::reports::is_own_news;
 use crate::share::epoch::EpochState;
-use crate::share::warnings::decode;
-use crate::wire::facts::Fact;
-use crate::wire::warnings::{Report as _, RetiredFor};
 
 /// The caller stores the facts afterwards.
 pub(super) fn recover(cx: Replication<'_>, share_state: &EpochState, facts: &[Fact]) -> Result<(), FactError> {

@@ -5,20 +5,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use keyless_signer::error::facts::FactError;
+use keyless_signer::error::state::StateError;
+use keyless_signer::state::replica::decode;
+use keyless_signer::wire::facts::{Fact, Topic};
+use keyless_signer::wire::refusal::peer_name;
+use keyless_signer::wire::warnings::{Report, SuspensionList, shortened, suspended_member, suspension_subject};
 use tss_wallet::MemberId;
 
 use crate::context::parts::{Publishing, Replication};
-use crate::error::facts::FactError;
-use crate::error::state::StateError;
 use crate::protocol::replication::freezes::audit_entry;
 use crate::protocol::replication::publish;
 use crate::protocol::replication::reports::{has_other_operators, is_own_news, own_report, publish_report};
 use crate::protocol::reshare::running;
 use crate::share::epoch::EpochState;
-use crate::share::warnings::decode;
-use crate::wire::facts::{Fact, Topic};
-use crate::wire::refusal::peer_name;
-use crate::wire::warnings::{Report, SuspensionList, shortened, suspended_member, suspension_subject};
 
 /// A member with this many suspensions takes back only those of present members.
 const MAX_RECOVERED: usize = 64;

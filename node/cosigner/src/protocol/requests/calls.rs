@@ -1,10 +1,11 @@
 //! The blocking calls of one wallet whose callers have gone without the result, and may retry on another member.
 
+use keyless_signer::records::entries::{Published, read, read_since};
+use keyless_signer::records::record;
+use keyless_signer::wire::course::{BlockingCall, BlockingCalls, CALL, CutOffCall};
+
 use crate::context::parts::Publishing;
-use crate::protocol::requests::entries::{Published, read, read_since};
-use crate::protocol::requests::record;
 use crate::share::epoch::EpochState;
-use crate::wire::course::{BlockingCall, BlockingCalls, CALL, CutOffCall};
 
 /// The cut-off calls for the invoice with this digest, or for any. This member's own are among them.
 pub(super) fn cut_off(cx: Publishing<'_>, share_state: &EpochState, invoice: Option<&[u8; 32]>) -> Vec<CutOffCall> {

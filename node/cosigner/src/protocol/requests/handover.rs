@@ -5,19 +5,21 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
+use keyless_signer::records::entries::{read_of, read_since};
+use keyless_signer::records::handover::received;
+use keyless_signer::records::{record, rejection_index};
+use keyless_signer::wire::course::{HANDOVER, HandedRejection, Handover};
+use keyless_signer::wire::facts::MAX_VALUE_BYTES;
 use tss_wallet::invoice::Invoice;
 use tss_wallet::{MemberId, WalletId};
 
 use crate::context::config::Layout;
 use crate::context::parts::Publishing;
 use crate::protocol::lineage;
-use crate::protocol::requests::entries::{read_of, read_since, write};
-use crate::protocol::requests::{calls, record, rejection_index};
+use crate::protocol::requests::calls;
+use crate::protocol::requests::writing::write;
 use crate::share::epoch::EpochState;
-use crate::wire::course::{HANDOVER, HandedRejection, Handover};
-use crate::wire::facts::MAX_VALUE_BYTES;
 
 /// The most cut-off calls in a summary.
 const MAX_CALLS: usize = 1_000;
@@ -78,26 +80,6 @@ fn summarize(cx: Publishing<'_>, predecessor: &EpochState) -> Handover {
         left.is_some()
     });
     summary
-}
-
-/// What still counts of the summaries among a wallet's facts, by author. Those of the `held` wallets are left out, because this
-/// member's own copy of their records is more recent.
-pub(super) fn received(share_state: &EpochState, held: &[Arc<EpochState>], now: u64) -> Vec<(MemberId, Handover)> {
-    let oldest = rejection_index::oldest_counted(now);
-    let mut summaries = Vec::new();
-    for (_, entry) in read_since::<Handover>(share_state, HANDOVER, oldest) {
-        let is_held = held.iter().any(|other| other.wallet() == WalletId(entry.id));
-        if is_held || !record::is_heeded(share_state, &entry.author) {
-            continue;
-        }
-        let mut summary = entry.value;
-        summary.rejections.retain(|rejection| rejection.time >= oldest);
-        summary.calls.retain(|cut_off| cut_off.call.until > now);
-        summary.rejections.iter_mut().for_each(|rejection| record::clean(&mut rejection.reason));
-        summary.calls.iter_mut().for_each(|cut_off| record::clean(&mut cut_off.wallet));
-        summaries.push((entry.author, summary));
-    }
-    summaries
 }
 
 /// The predecessors of which a wallet has summaries, each with the members that hold it and are neither suspended nor removed.

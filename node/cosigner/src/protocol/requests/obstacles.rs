@@ -1,14 +1,16 @@
 //! The obstacle of a waiting payment, as its asker publishes it and as every member lists it.
 
+use keyless_signer::records::entries::read_of;
+use keyless_signer::records::record::{self, Record};
+use keyless_signer::wire::course::{OBSTACLE, ObstacleKind, PaymentObstacle};
 use tss_wallet::MemberId;
 use tss_wallet::roster::MAX_MEMBERS;
 
 use crate::context::host::HostSlot;
 use crate::context::parts::Publishing;
-use crate::protocol::requests::entries::{read_of, write};
-use crate::protocol::requests::record::{self, Record};
+use crate::protocol::requests::listing;
+use crate::protocol::requests::writing::write;
 use crate::share::epoch::EpochState;
-use crate::wire::course::{OBSTACLE, ObstacleKind, PaymentObstacle};
 
 pub fn publish(cx: Publishing<'_>, share_state: &EpochState, request: &[u8; 32], obstacle: &PaymentObstacle) {
     if read_of::<PaymentObstacle>(share_state, OBSTACLE, request, &cx.me()).as_ref() != Some(obstacle) {
@@ -22,7 +24,7 @@ pub(crate) fn maintain(cx: Publishing<'_>, host: &HostSlot) {
     let unloaded = PaymentObstacle { kind: ObstacleKind::Offline, members: vec![cx.me()] };
     let is_idle = |state: &EpochState| !host.is_loaded(state.wallet()) && !state.db().is_displaced();
     for share_state in cx.shares.all().into_iter().filter(|share_state| is_idle(share_state)) {
-        let waiting = record::waiting_payments(cx.peers, &share_state, cx.chain.now());
+        let waiting = listing::waiting_payments(cx.peers, &share_state, cx.chain.now());
         for record in waiting.iter().filter(|record| record.asker == cx.me()) {
             publish(cx, &share_state, &record.id, &unloaded);
         }

@@ -2,14 +2,15 @@
 
 use bitcoin::Txid;
 use bitcoin::hashes::Hash;
+use keyless_signer::error::facts::FactError;
+use keyless_signer::records::entries::read_of;
+use keyless_signer::records::record::clean;
+use keyless_signer::wire::course::{ROW_NOTES, RowNotes};
 use tss_wallet::MemberId;
 
 use crate::context::parts::Publishing;
-use crate::error::facts::FactError;
-use crate::protocol::requests::entries::{read_of, try_write};
-use crate::protocol::requests::record::clean;
+use crate::protocol::requests::writing::try_write;
 use crate::share::epoch::EpochState;
-use crate::wire::course::{ROW_NOTES, RowNotes};
 
 /// The most warnings that are shown with a request.
 const MAX_WARNINGS: usize = 16;

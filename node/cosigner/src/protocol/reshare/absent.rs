@@ -10,20 +10,20 @@
 
 use std::collections::BTreeSet;
 
+use keyless_signer::schema::rows;
+use keyless_signer::wire::refusal::Refusal;
 use tss_wallet::{MemberId, PublicKeys, RedealParams};
 
 use crate::context::parts::{Transport, Vetting};
 use crate::error::Absence;
 use crate::protocol::reshare::consent::{self, Change};
 use crate::protocol::survey::{self, Survey};
-use crate::schema::rows;
 use crate::session::admission::limits::Limits;
 use crate::session::channel::Session;
 use crate::session::gather::ask_all;
 use crate::session::table::SessionKind;
 use crate::share::epoch::EpochState;
 use crate::timeouts::{ABSENTEE_PROPOSAL_REPLY, ABSENTEE_STATUS_REPLY};
-use crate::wire::refusal::Refusal;
 use crate::wire::{Message, Proposal};
 
 /// Refuses a proposal that leaves out available members.
@@ -101,7 +101,7 @@ pub(crate) fn left_out(cx: Vetting<'_>, from: &MemberId, proposal: &Proposal, pa
     if share_state.public().statement() != old.statement() {
         return Refusal::OtherEpoch(share_state.epoch().0);
     }
-    let locked = share_state.share().is_none().then_some(Refusal::Locked);
+    let locked = share_state.is_locked().then_some(Refusal::Locked);
     if let Some(refusal) = locked.or_else(|| share_state.own_refusal(&me)) {
         return refusal;
     }

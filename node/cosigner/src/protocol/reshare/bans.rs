@@ -8,21 +8,21 @@
 use std::sync::Arc;
 
 use bitcoin::hashes::{Hash, HashEngine, sha256};
+use keyless_signer::error::state::StateError;
+use keyless_signer::policy::approvals::OperatorReply;
+use keyless_signer::schema::approval::{Approval, OPEN_SECONDS_UNATTENDED};
+use keyless_signer::wire::refusal::peer_name;
 use tss_wallet::store::Ban;
 use tss_wallet::{Epoch, MemberId};
 
 use crate::context::parts::Custody;
 use crate::env::Chain;
-use crate::error::state::StateError;
 use crate::protocol::share_log::note;
-use crate::schema::approval::{Approval, OPEN_SECONDS_UNATTENDED};
 use crate::session::table::Sessions;
-use crate::share::approvals::OperatorReply;
 use crate::share::epoch::EpochState;
 use crate::share::registry::Shares;
 use crate::share::report;
 use crate::wire::SessionHeader;
-use crate::wire::refusal::peer_name;
 
 /// Handles a peer's report that a check failed between it and this member, by banning the pair. A false report excludes
 /// only the reporter.

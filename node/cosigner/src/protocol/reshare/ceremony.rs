@@ -4,14 +4,17 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use keyless_signer::error::state::StateError;
+use keyless_signer::share::ceremony::RedealMachine;
+use keyless_signer::share::key::{NewShare, SealingKey};
+use keyless_signer::state::rosters;
+use keyless_signer::wire::refusal::{Refusal, peer_name};
 use tss_wallet::keys::PrivateKeyToDeal;
 use tss_wallet::redeal::RedealImports;
-use tss_wallet::seal::SealKey;
-use tss_wallet::{DkgError, EcdsaModes, KeyShare, MemberId, Outgoing, PublicKeys, Redeal, RedealParams, ShareStore};
+use tss_wallet::{DkgError, MemberId, Outgoing, PublicKeys, RedealParams, ShareStore};
 
 use crate::context::parts::Custody;
-use crate::env::{Instant, entropy};
-use crate::error::state::StateError;
+use crate::env::Instant;
 use crate::error::{CeremonyFailure, Missing, QuorumError};
 use crate::protocol::gossip::payments;
 use crate::protocol::reshare::{bans, imports, join, reconcile, removal};
@@ -22,10 +25,8 @@ use crate::session::channel::{Received, Session};
 use crate::session::early_messages::EarlyMessages;
 use crate::share::epoch::EpochState;
 use crate::share::joins::Join;
-use crate::share::sealed::nonce;
-use crate::share::{blame, directory, rosters};
+use crate::share::{blame, directory};
 use crate::timeouts::{CEREMONY_SILENCE, CEREMONY_SILENCE_PER_MEMBER, EPOCH_SWITCH_ACKNOWLEDGEMENT};
-use crate::wire::refusal::{Refusal, peer_name};
 use crate::wire::{Blob, Message, Proposal, ReshareKind};
 
 /// While a peer may be computing, the timeout grows by this multiple of this member's own computation time, since the
@@ -55,7 +56,7 @@ pub(crate) struct Ceremony<'a> {
 /// Where the new share is stored.
 struct Place {
     store: ShareStore,
-    key: SealKey,
+    key: SealingKey,
     /// Set if the wallet is new to this member.
     join: Option<Arc<Join>>,
 }
@@ -72,7 +73,7 @@ pub(crate) struct Dealt {
 struct Written {
     /// The sealing key, if the wallet was unlocked when the session began. Kept so that locking the wallet meanwhile
     /// does not deny the other members their new shares.
-    key: Option<SealKey>,
+    key: Option<SealingKey>,
     place: Option<Place>,
     leaving: bool,
 }
@@ -114,8 +115,12 @@ impl Ceremony<'_> {
     /// if enough other members have announced their switch. The caller must open a wallet that is new to this node,
     /// after releasing everything else.
     pub async fn run(self, early: EarlyMessages) -> Result<Dealt, QuorumError> {
-        let key =
-            self.share_state.map(|share_state| share_state.secret().seal_key()).transpose().map_err(storage)?.flatten();
+        let key = self
+            .share_state
+            .map(|share_state| share_state.secret().sealing_key())
+            .transpose()
+            .map_err(storage)?
+            .flatten();
         // Gossip the idempotency records first: a signer set of the next epoch need not overlap with one of this epoch.
         self.share_state
             .iter()
@@ -142,21 +147,12 @@ impl Ceremony<'_> {
         &self,
         mut early: EarlyMessages,
         written: &mut Written,
-    ) -> Result<(Redeal, BTreeSet<MemberId>), QuorumError> {
+    ) -> Result<(RedealMachine, BTreeSet<MemberId>), QuorumError> {
         let began = Instant::now();
-        let share = self.share_state.and_then(|share_state| share_state.share());
+        let current = self.share_state.map(|share_state| share_state.secret());
         let identity = self.cx.peers.identity().clone();
-        let (params, imports) = (self.params.clone(), self.imports.clone());
-        let started = Redeal::start_for(
-            EcdsaModes::V2Only,
-            params,
-            Some((imports, self.secrets)),
-            identity,
-            share.as_deref(),
-            entropy::bytes(),
-        );
+        let started = RedealMachine::start(self.params.clone(), self.imports.clone(), self.secrets, identity, current);
         let (mut machine, outgoing) = started.map_err(failed)?;
-        drop(share);
         self.post(&machine, &outgoing).await;
         let count = u32::try_from(self.channel.others().len()).unwrap_or(u32::MAX);
         let work = CEREMONY_SILENCE_PER_MEMBER * count + imports::dealing_time(&self.params, &self.imports);
@@ -225,7 +221,7 @@ impl Ceremony<'_> {
 
     /// Scans the queue for an event that ends the session, while the session still needs all participants. Processing
     /// the messages ahead of such an event would waste computation and block other operations on the wallet.
-    async fn ending(&self, machine: &Redeal, early: &mut EarlyMessages) -> Option<Received> {
+    async fn ending(&self, machine: &RedealMachine, early: &mut EarlyMessages) -> Option<Received> {
         // Read only what is already queued, up to a limit, so that a flooding peer cannot stall this member.
         for _ in 0..MAX_LOOKED_AT {
             match self.channel.next_retransmitting(Instant::now().into(), &[], |member| machine.index_of(member)).await
@@ -256,7 +252,7 @@ impl Ceremony<'_> {
     /// Feeds a peer's messages to the state machine. Returns true if any was new.
     async fn feed(
         &self,
-        machine: &mut Redeal,
+        machine: &mut RedealMachine,
         from: MemberId,
         bodies: &[Blob],
         written: &mut Written,
@@ -293,7 +289,7 @@ impl Ceremony<'_> {
 
     /// Builds an error that names the culprit, and records an accusation if the fault is provable. A member that is new
     /// to the wallet has nowhere to record one.
-    fn void(&self, machine: &Redeal, error: &DkgError) -> QuorumError {
+    fn void(&self, machine: &RedealMachine, error: &DkgError) -> QuorumError {
         let (session, culprit) = (self.channel.header().session, machine.culprit(error));
         tracing::warn!(
             %session,
@@ -316,7 +312,7 @@ impl Ceremony<'_> {
     }
 
     /// Returns the evidence that the given member caused a failure.
-    fn evidence(&self, machine: &Redeal, error: &DkgError, member: &MemberId) -> Option<Vec<Vec<u8>>> {
+    fn evidence(&self, machine: &RedealMachine, error: &DkgError, member: &MemberId) -> Option<Vec<Vec<u8>>> {
         match error {
             DkgError::Equivocation { shown, .. } => {
                 shown.iter().map(|signed| postcard::to_allocvec(signed).ok()).collect()
@@ -331,15 +327,15 @@ impl Ceremony<'_> {
         }
     }
 
-    async fn post(&self, machine: &Redeal, outgoing: &[Outgoing]) {
+    async fn post(&self, machine: &RedealMachine, outgoing: &[Outgoing]) {
         self.channel.post_to_all(outgoing, |member| machine.index_of(member)).await;
     }
 
     /// Stores the new share, or a record that this member is leaving, before its signature on the certificate is sent.
-    fn write_down(&self, machine: &Redeal, written: &mut Written) -> Result<(), QuorumError> {
+    fn write_down(&self, machine: &RedealMachine, written: &mut Written) -> Result<(), QuorumError> {
         let Some(keys) = machine.certifying().or_else(|| machine.finished()) else { return Ok(()) };
         // The state machine may already have finished, if all other signatures arrived before this member made its own.
-        match (machine.pending().or_else(|| machine.share()), self.share_state) {
+        match (machine.new_share(), self.share_state) {
             (Some(share), _) if written.place.is_none() => {
                 written.place = Some(self.store_pending(share, written.key.take())?);
             }
@@ -352,16 +348,16 @@ impl Ceremony<'_> {
         Ok(())
     }
 
-    fn store_pending(&self, share: &KeyShare, key: Option<SealKey>) -> Result<Place, QuorumError> {
+    fn store_pending(&self, share: NewShare<'_>, key: Option<SealingKey>) -> Result<Place, QuorumError> {
         let place = match self.share_state {
             Some(share_state) => {
-                let of_now = || share_state.secret().seal_key().map_err(storage)?.ok_or(QuorumError::Locked);
+                let of_now = || share_state.secret().sealing_key().map_err(storage)?.ok_or(QuorumError::Locked);
                 let key = key.map_or_else(of_now, Ok)?;
                 Place { store: share_state.store().clone(), key, join: None }
             }
             None => self.new_place(share.public())?,
         };
-        place.store.put_pending(share, &place.key, &nonce()).map_err(storage)?;
+        place.key.store_pending(&place.store, share).map_err(storage)?;
         Ok(place)
     }
 
@@ -378,7 +374,7 @@ impl Ceremony<'_> {
             .map_err(storage)?;
         join.note_dealers(keys, &self.params).map_err(storage)?;
         rosters::note_roster(&join.db, &self.params.old).map_err(storage)?;
-        let key = SealKey::load_or_create(&self.cx.settings.layout.seal_key(), &entropy::bytes()).map_err(storage)?;
+        let key = SealingKey::load_or_create(&self.cx.settings.layout.seal_key()).map_err(storage)?;
         Ok(Place { store: join.store(self.cx.me()), key, join: Some(join) })
     }
 
@@ -393,7 +389,7 @@ impl Ceremony<'_> {
             }
             note(self.cx.chain, share_state, "dealt", detail);
         }
-        let share = place.store.switch(keys.certificate.clone(), &place.key, &nonce()).map_err(storage)?;
+        let share = place.key.activate_pending(&place.store, keys.certificate.clone()).map_err(storage)?;
         match (self.share_state, &place.join) {
             (Some(share_state), _) => {
                 epochs::install(self.cx.limits, self.cx.shares, self.cx.host, Arc::new(share_state.renewed(share)))
@@ -412,7 +408,7 @@ impl Ceremony<'_> {
     }
 
     /// Waits, up to a deadline, for the other members to announce that they have switched.
-    async fn await_others(&self, machine: &Redeal, switched: &mut BTreeSet<MemberId>) {
+    async fn await_others(&self, machine: &RedealMachine, switched: &mut BTreeSet<MemberId>) {
         let work = imports::dealing_time(&self.params, &self.imports);
         let deadline = self.channel.deadline(EPOCH_SWITCH_ACKNOWLEDGEMENT.plus(work));
         loop {
@@ -443,9 +439,9 @@ impl Ceremony<'_> {
     }
 
     /// Erases the old share if enough members have switched. A departing member leaves the wallet once all have.
-    async fn clean_up(&self, machine: &Redeal, switched: &BTreeSet<MemberId>) -> Result<(), QuorumError> {
+    async fn clean_up(&self, machine: &RedealMachine, switched: &BTreeSet<MemberId>) -> Result<(), QuorumError> {
         let Some(share_state) = self.share_state else { return Ok(()) };
-        if let Some(share) = machine.share() {
+        if let Some(share) = machine.new_share() {
             let can_sign = reconcile::can_sign(share.public(), &self.cx.me(), |member| switched.contains(member));
             return if can_sign { share_state.store().erase_previous().map_err(storage) } else { Ok(()) };
         }

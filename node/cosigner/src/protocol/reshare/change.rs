@@ -9,6 +9,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use keyless_signer::lifecycle::Event;
+use keyless_signer::schema::approval::OPEN_SECONDS_UNATTENDED;
+use keyless_signer::wire::course::{Ask, Ending, Matter};
 use tss_wallet::{MemberId, PublicKeys, SessionId};
 
 use crate::context::locks::{Lock, LockKey, Locks};
@@ -16,12 +19,10 @@ use crate::context::parts::{ShareChanges, Tracking};
 use crate::context::shutdown::Shutdown;
 use crate::env::{Chain, Instant, sleep};
 use crate::error::QuorumError;
-use crate::lifecycle::Event;
 use crate::protocol::requests;
 use crate::protocol::reshare::coordinator::run;
 use crate::protocol::reshare::request::{Done, Request, has_suspended_holder};
 use crate::protocol::reshare::{poll, remote, repair};
-use crate::schema::approval::OPEN_SECONDS_UNATTENDED;
 use crate::session::table::SessionKind;
 use crate::share::changes::wait::{Blockers, Step, Wait};
 use crate::share::changes::{Change, Changes, Completed, Expected, Goal, Progress};
@@ -29,7 +30,6 @@ use crate::share::epoch::EpochState;
 use crate::share::registry::Shares;
 use crate::timeouts::{CEREMONY_LOCK_POLL, CHANGE_RESULT_FRESH};
 use crate::wire::ReshareKind;
-use crate::wire::course::{Ask, Ending, Matter};
 
 const OVERTAKEN: &str = "another change of shares came first, and approvals do not carry over. Check getquoruminfo, and \
                          repeat the command if it is still needed";
@@ -160,7 +160,7 @@ pub fn wait_if_unapproved(
 
 /// The members without which an attempt is sure to fail, whether or not their operators are asked.
 fn required(own: Option<&EpochState>, goal: &Goal) -> Vec<MemberId> {
-    match (own.map(EpochState::public), goal) {
+    match (own.map(|share_state| share_state.public()), goal) {
         (_, Goal::Create(creation)) => creation.roster.members().to_vec(),
         (Some(keys), Goal::Import { .. }) => {
             keys.holders().filter_map(|party| keys.roster.member(party).copied()).collect()

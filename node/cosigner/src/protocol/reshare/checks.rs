@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use keyless_signer::wire::refusal::{Refusal, peer_name};
 use tss_wallet::redeal::RedealImports;
 use tss_wallet::{Epoch, MemberId, RedealParams, Roster, Split};
 
@@ -13,7 +14,6 @@ use crate::protocol::reshare::consent::{self, Change};
 use crate::protocol::reshare::rules::{params_of, repairs, with_another};
 use crate::protocol::reshare::{absent, imports, newcomer, removal, restore};
 use crate::share::epoch::EpochState;
-use crate::wire::refusal::{Refusal, peer_name};
 use crate::wire::{Invitation, PROTOCOL_VERSION, Proposal, ReshareKind, SessionHeader, older_ceremonies};
 
 /// Finds a member of the old roster that would receive a share without dealing one, and without a repair that operators
@@ -149,7 +149,7 @@ fn fits(
     if !is_as_described(share_state, &proposal.facts) {
         return Err(Refusal::Malformed("the wallet's description differs from this member's".to_owned()));
     }
-    if share_state.share().is_none() {
+    if share_state.is_locked() {
         return Err(Refusal::Locked);
     }
     if share_state.enforcer().awaits_operator(share_state.epoch()) {

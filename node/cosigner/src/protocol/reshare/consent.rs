@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use keyless_signer::schema::approval::{Approval, Membership, Purpose};
+use keyless_signer::wire::refusal::{Refusal, peer_name};
 use tss_wallet::{Epoch, MemberId, PublicKeys, RedealParams, Roster, ShareStore};
 
 use crate::context::config::Settings;
@@ -9,11 +11,9 @@ use crate::context::parts::Approving;
 use crate::env::{Chain, Environment};
 use crate::protocol::epochs::succession;
 use crate::protocol::operator;
-use crate::schema::approval::{Approval, Membership, Purpose};
-use crate::share::approvals::latest::{LatestRequest, LatestRequests};
 use crate::share::epoch::EpochState;
+use crate::share::latest_approvals::{LatestRequest, LatestRequests};
 use crate::wire::ReshareKind;
-use crate::wire::refusal::{Refusal, peer_name};
 
 /// The warning shown to the operator of a rolled-back member before it receives a new share.
 pub(crate) const FORGETS: &str = " This member was rolled back and will sign again afterwards. What it has forgotten counts \

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::LocalBoxFuture;
+use keyless_signer::wire::refusal::Refusal;
 use tss_wallet::{Epoch, MemberId, PublicKeys, Roster};
 
 use crate::context::locks::LockKey;
@@ -26,7 +27,6 @@ use crate::session::table::SessionKind;
 use crate::share::epoch::EpochState;
 use crate::timeouts::{PROPOSAL_REPLY, Timeout};
 use crate::wire::contributions::{self, Contributions};
-use crate::wire::refusal::Refusal;
 use crate::wire::{Message, Proposal, ReshareKind};
 
 /// Coordinators that collide back off for a random time and retry.
@@ -208,7 +208,7 @@ async fn attempt(
     if let Some(done) = tries.settled(request, share_state)? {
         return Ok(done);
     }
-    if share_state.share().is_none() {
+    if share_state.is_locked() {
         return Err(QuorumError::Locked.into());
     }
     if let Some(refusal) = checks::cannot_deal(cx.chain, cx.env, cx.me(), share_state, request.kind) {

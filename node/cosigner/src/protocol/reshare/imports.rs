@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use bitcoin::Network;
 use bitcoin::secp256k1::constants::{PUBLIC_KEY_SIZE, SCHNORR_SIGNATURE_SIZE};
+use keyless_signer::schema::approval::{Approval, KEY_IMPORT_RULE, OPEN_SECONDS_UNATTENDED};
+use keyless_signer::wire::refusal::{Refusal, peer_name};
 use tss_wallet::keys::{ImportRecord, ImportedKeys, PrivateKeyToDeal};
 use tss_wallet::redeal::{ImportRefusal, KeyImport, RedealImports};
 use tss_wallet::text::escape_controls;
@@ -15,7 +17,6 @@ use crate::context::host::{HostSlot, list_keys};
 use crate::context::parts::Vetting;
 use crate::env::Chain;
 use crate::protocol::operator;
-use crate::schema::approval::{Approval, KEY_IMPORT_RULE, OPEN_SECONDS_UNATTENDED};
 use crate::session::channel::Session;
 use crate::session::clock::slowest_transfer;
 use crate::share::epoch::EpochState;
@@ -25,7 +26,6 @@ use crate::timeouts::{
     PROPOSAL_PER_IMPORTED_KEY,
 };
 use crate::wire::imports::ProposedImports;
-use crate::wire::refusal::{Refusal, peer_name};
 use crate::wire::{Blob, Proposal, ReshareKind};
 
 /// An import that this member coordinates.

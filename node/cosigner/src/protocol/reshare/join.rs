@@ -8,22 +8,21 @@
 
 use std::sync::Arc;
 
-use tss_wallet::seal::SealKey;
+use keyless_signer::error::state::StateError;
+use keyless_signer::schema::rows;
+use keyless_signer::share::key::SealingKey;
 use tss_wallet::{Epoch, MemberId, PublicKeys, ShareStore, WalletDb, WalletId};
 
 use crate::context::config::Settings;
 use crate::context::parts::{Custody, Gossip};
 use crate::env::Environment;
 use crate::error::QuorumError;
-use crate::error::state::StateError;
 use crate::protocol::share_log::note_once;
 use crate::protocol::{address_lease, custody};
-use crate::schema::rows;
 use crate::share::directory::{self, remove_unfinished};
 use crate::share::epoch::EpochState;
 use crate::share::joins::{Join, was_dealt_by};
 use crate::share::registry::Shares;
-use crate::share::sealed::nonce;
 
 /// Abandons a join that will never complete: erases the dealt shares and removes the directory if it was created for
 /// the join. Data from an earlier membership is kept.
@@ -120,10 +119,10 @@ pub(crate) fn activate_with_certificate(
     join: &Join,
     keys: &PublicKeys,
 ) -> Result<Arc<EpochState>, StateError> {
-    let key = SealKey::load(&cx.settings.layout.seal_key())?;
+    let key = SealingKey::load(&cx.settings.layout.seal_key())?;
     let store = join.store(cx.me());
     store.take_up(keys)?;
-    store.switch(keys.certificate.clone(), &key, &nonce())?;
+    key.activate_pending(&store, keys.certificate.clone())?;
     let share_state = activate(cx, join)?;
     tracing::info!(
         wallet = join.name,

@@ -8,17 +8,17 @@
 use std::sync::Arc;
 
 use bitcoin::hashes::{Hash, HashEngine, sha256};
+use keyless_signer::schema::approval::{Approval, Membership, OPEN_SECONDS_UNATTENDED, Purpose};
+use keyless_signer::wire::refusal::Refusal;
 use tss_wallet::{MemberId, PublicKeys, RedealParams, Roster, ShareStore};
 
 use crate::context::parts::Vetting;
 use crate::env::Chain;
 use crate::protocol::reshare::{consent, join};
 use crate::protocol::{fallback, operator, replication};
-use crate::schema::approval::{Approval, Membership, OPEN_SECONDS_UNATTENDED, Purpose};
-use crate::share::approvals::latest::LatestRequest;
 use crate::share::changes::Expected;
+use crate::share::latest_approvals::LatestRequest;
 use crate::share::names::is_safe_name;
-use crate::wire::refusal::Refusal;
 use crate::wire::{Invitation, Proposal, ReshareKind};
 
 pub(crate) fn validate(

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use keyless_signer::wire::refusal::Refusal;
 use tss_wallet::MemberId;
 
 use crate::context::locks::LockKey;
@@ -17,7 +18,6 @@ use crate::session::channel::Session;
 use crate::session::table::{OpenError, SessionKind};
 use crate::share::epoch::EpochState;
 use crate::timeouts::{IMPORT_LOCK_TIMEOUT, RESHARE_BEGIN};
-use crate::wire::refusal::Refusal;
 use crate::wire::{Message, Proposal, ReshareKind, SessionHeader, contributions};
 
 /// Handles a reshare proposal from another member.

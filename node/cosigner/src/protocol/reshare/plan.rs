@@ -3,11 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use keyless_signer::error::state::StateError;
+use keyless_signer::wire::refusal::{Refusal, peer_name};
 use tss_wallet::{Epoch, MemberId};
 
 use crate::context::parts::{Links, Transport};
 use crate::env::Chain;
-use crate::error::state::StateError;
 use crate::error::{Absence, Missing, MissingList, Obstacle, QuorumError};
 use crate::protocol::epochs::{self, MAX_EPOCH_JUMP};
 use crate::protocol::fallback;
@@ -21,7 +22,6 @@ use crate::share::epoch::EpochState;
 use crate::timeouts::{IMPORT_REPLY, SURVEY_REPLY};
 use crate::wire::imports::ProposedImports;
 use crate::wire::public_keys::encode_keys;
-use crate::wire::refusal::{Refusal, peer_name};
 use crate::wire::{PROTOCOL_VERSION, Proposal, ReshareKind, Status};
 
 /// Waits for the links that a change needs. A short outage of a member that stays is waited out too, because being left out

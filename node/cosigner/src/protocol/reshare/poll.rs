@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bitcoin::Network;
 use bitcoin::hex::{DisplayHex, FromHex};
+use keyless_signer::wire::consent::Consent;
 use tss_wallet::{Epoch, MemberId, WalletId};
 
 use crate::context::parts::Polling;
@@ -13,7 +14,6 @@ use crate::session::gather::{Gather, Reply};
 use crate::session::table::SessionKind;
 use crate::share::changes::{Change, Goal};
 use crate::timeouts::SURVEY_REPLY;
-use crate::wire::consent::Consent;
 use crate::wire::{Message, NO_WALLET, PROTOCOL_VERSION, SessionHeader};
 
 /// In place of the wallet's name, a poll about an import has this prefix and the id of its request, because several imports
@@ -38,7 +38,7 @@ fn consent_for(cx: Polling<'_>, from: &MemberId, wallet: WalletId, (name, lost):
     };
     let consent = consent.unwrap_or(Consent::NotAsked);
     let held = if wallet == NO_WALLET { cx.shares.by_name(name) } else { cx.shares.get(&wallet) };
-    let is_locked = held.is_some_and(|held| held.share().is_none() && held.index_of(&lost.unwrap_or(*from)).is_some());
+    let is_locked = held.is_some_and(|held| held.is_locked() && held.index_of(&lost.unwrap_or(*from)).is_some());
     if is_locked && !matches!(consent, Consent::Rejected(_)) { Consent::Locked } else { consent }
 }
 

@@ -11,23 +11,22 @@
 
 use std::sync::Arc;
 
+use keyless_signer::error::state::StateError;
+use keyless_signer::schema::rows;
 use tss_wallet::{Epoch, MemberId, PublicKeys};
 
 use crate::context::host::HostSlot;
 use crate::context::locks::{LockKey, Locks};
 use crate::context::parts::{Custody, Resharing, Transport};
 use crate::env::Chain;
-use crate::error::state::StateError;
 use crate::protocol::epochs::{self, succession};
 use crate::protocol::reshare::{bans, join, removal, restore};
 use crate::protocol::share_log::{note, note_once};
 use crate::protocol::survey::{self, outcomes};
-use crate::schema::rows;
 use crate::session::messenger::Messenger;
 use crate::share::epoch::EpochState;
 use crate::share::joins::{self, Join};
 use crate::share::registry::Shares;
-use crate::share::sealed::nonce;
 use crate::wire::public_keys::encode_keys;
 use crate::wire::{Message, Outcome, SessionHeader};
 
@@ -230,13 +229,13 @@ pub(crate) async fn reconcile_with(
     }
     let out = keys.roster.index_of(&cx.me()).is_none();
     if share_state.later().should_log_later(keys.epoch) {
-        let is_locked = !out && share_state.share().is_none();
+        let is_locked = !out && share_state.is_locked();
         let help = if is_locked { ", which this locked share misses until walletpassphrase opens it" } else { "" };
         let (mine, theirs) = (mine.epoch, keys.epoch);
         tracing::warn!(wallet = share_state.name(), %mine, %theirs, "the quorum is in a later epoch{help}");
     }
     share_state.later().note_claimed(keys.epoch);
-    share_state.later().set_out(out);
+    share_state.set_out(out);
     if out { Left::Out(keys.epoch) } else { Left::Stale(keys.epoch) }
 }
 
@@ -278,10 +277,10 @@ pub(crate) async fn leave(
 
 fn take_up(cx: Custody<'_>, share_state: &EpochState, keys: &PublicKeys) -> Result<(), StateError> {
     // A locked share is activated later, once it is unlocked.
-    let Some(key) = share_state.secret().seal_key()? else { return Ok(()) };
+    let Some(key) = share_state.secret().sealing_key()? else { return Ok(()) };
     share_state.store().take_up(keys)?;
     note(cx.chain, share_state, "dealt", format!("epoch {}, its certificate came later", keys.epoch));
-    let share = share_state.store().switch(keys.certificate.clone(), &key, &nonce())?;
+    let share = key.activate_pending(share_state.store(), keys.certificate.clone())?;
     let renewed = Arc::new(share_state.renewed(share));
     epochs::install(cx.limits, cx.shares, cx.host, Arc::clone(&renewed));
     bans::review(cx, &renewed);

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use keyless_signer::wire::refusal::Refusal;
 use tss_wallet::{Epoch, MemberId, PublicKeys, WalletId};
 
 use crate::context::parts::Transport;
@@ -16,7 +17,6 @@ use crate::session::table::SessionKind;
 use crate::share::names::is_safe_name;
 use crate::share::registry::Shares;
 use crate::timeouts::SURVEY_REPLY;
-use crate::wire::refusal::Refusal;
 use crate::wire::{Message, NO_WALLET};
 
 /// The most wallets read from one co-signer's status.

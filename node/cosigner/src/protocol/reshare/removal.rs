@@ -2,15 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use keyless_signer::error::state::StateError;
+use keyless_signer::state::removals::rules::revived;
+use keyless_signer::wire::refusal::{Refusal, peer_name};
 use tss_wallet::{MemberId, PublicKeys, RedealParams};
 
 use crate::context::parts::Transport;
-use crate::error::state::StateError;
 use crate::protocol::epochs;
 use crate::protocol::share_log::{note, note_once};
 use crate::share::epoch::EpochState;
-use crate::share::removals::rules::revived;
-use crate::wire::refusal::{Refusal, peer_name};
 
 /// Records the members that the latest proven epoch lacks. Needs neither the ceremony lock nor an unlocked share.
 pub(super) fn learn(cx: Transport<'_>, share_state: &EpochState, shown: &[(MemberId, PublicKeys)]) {

@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use keyless_signer::wire::refusal::{Refusal, peer_name};
 use tss_wallet::roster::MAX_MEMBERS;
 use tss_wallet::{Epoch, MemberId, PublicKeys};
 
@@ -28,7 +29,6 @@ use crate::timeouts::{
     CEREMONY_BYTES_PER_MEMBER, REPAIR_ACKNOWLEDGEMENT, REPAIR_POLL, REPAIR_RETRANSMIT, REPAIR_TIMEOUT,
 };
 use crate::wire::public_keys::{decode_keys, encode_keys};
-use crate::wire::refusal::{Refusal, peer_name};
 use crate::wire::{Message, NO_WALLET, ReshareKind, SessionHeader};
 
 /// The reason why this member cannot help with a repair, regardless of operator approval.
@@ -46,11 +46,11 @@ async fn cannot_help(
     if let Some(member) = share_state.removals().for_share(share_state.public()).refused(&[*from, cx.me()]) {
         return Some(Refusal::NoMember(peer_name(&member)));
     }
-    if share_state.share().is_none() {
+    if share_state.is_locked() {
         return Some(Refusal::Locked);
     }
     // The quorum has removed this member, so its operator's approval would be of no use.
-    if share_state.later().is_out() && share_state.later().proven_later().is_some() {
+    if share_state.is_out() && share_state.later().proven_later().is_some() {
         return Some(Refusal::NoMember(peer_name(&cx.me())));
     }
     if share_state.is_rolled_back()
@@ -225,8 +225,8 @@ async fn ask_one(
     own: Option<&EpochState>,
 ) -> Result<PublicKeys, Missing> {
     let silent = || Missing::silent(helper);
-    let wallet = own.map_or(NO_WALLET, EpochState::wallet);
-    let header = cx.peers.fresh_header(wallet, own.map_or(Epoch(0), EpochState::epoch));
+    let wallet = own.map_or(NO_WALLET, |share_state| share_state.wallet());
+    let header = cx.peers.fresh_header(wallet, own.map_or(Epoch(0), |share_state| share_state.epoch()));
     let info = cx.session_info(&header, SessionKind::Probe, cx.me());
     let inbox = cx.sessions.open(info).map_err(|_| silent())?;
     let channel = Session::new(cx.peers, header, inbox, [helper]);
@@ -240,7 +240,7 @@ async fn ask_one(
     let asked = channel.now();
     let mut deadline = channel.deadline(REPAIR_ACKNOWLEDGEMENT.within(cx.settings.signing_timeout));
     let mut ask_again = Instant::now() + REPAIR_RETRANSMIT;
-    let before = own.map(EpochState::epoch);
+    let before = own.map(|share_state| share_state.epoch());
     let come = || {
         let share_state = shares.by_name(name).filter(|share_state| Some(share_state.epoch()) > before)?;
         Some((**share_state.public()).clone())

@@ -5,16 +5,16 @@
 
 use std::collections::BTreeSet;
 
+use keyless_signer::error::state::StateError;
+use keyless_signer::policy::approvals::OperatorReply;
+use keyless_signer::wire::refusal::peer_name;
 use tss_wallet::MemberId;
 
 use crate::context::parts::Transport;
-use crate::error::state::StateError;
 use crate::protocol::reshare::consent::{self, Change};
 use crate::protocol::reshare::rules;
-use crate::share::approvals::OperatorReply;
 use crate::share::epoch::EpochState;
 use crate::wire::ReshareKind;
-use crate::wire::refusal::peer_name;
 
 /// Why a member cannot be replaced.
 #[derive(Debug, thiserror::Error)]

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use keyless_signer::wire::refusal::peer_name;
 use tss_wallet::{MemberId, PublicKeys, Roster};
 
 use crate::error::Missing;
 use crate::share::epoch::EpochState;
 use crate::wire::ReshareKind;
-use crate::wire::refusal::peer_name;
 
 /// A requested refresh, reshare or repair.
 #[derive(Debug, Clone)]

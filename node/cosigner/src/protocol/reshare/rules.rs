@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use bitcoin::Network;
 use bitcoin::hashes::{Hash, sha256};
+use keyless_signer::wire::refusal::Refusal;
 use tss_wallet::{MemberId, RedealParams, Roster, RosterError, Split};
 
 use crate::env::Chain;
 use crate::protocol::epochs::succession;
 use crate::wire::public_keys::decode_keys;
-use crate::wire::refusal::Refusal;
 use crate::wire::{Proposal, ReshareKind, SessionHeader};
 
 /// The minimum number of dealers: the threshold or a majority, whichever is larger.

@@ -28,7 +28,7 @@ pub(crate) async fn refresh_when_due(cx: Resharing<'_>, share_state: &Arc<EpochS
     };
     let Some(late) = cx.chain.now().checked_sub(due(since, interval, share_state.me().position())) else { return };
     let missed = late / interval.as_secs().max(1) + 1;
-    if share_state.share().is_none() {
+    if share_state.is_locked() {
         if share_state.later().should_log_missed(missed) {
             tracing::warn!(
                 wallet = share_state.name(),

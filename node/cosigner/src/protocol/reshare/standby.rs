@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use keyless_signer::state::removals::rules::ends_standby;
 use tss_wallet::MemberId;
 
 use crate::context::parts::Transport;
 use crate::protocol::{replication, survey};
 use crate::share::epoch::EpochState;
-use crate::share::removals::rules::ends_standby;
 use crate::wire::WalletStatus;
 
 /// Ends the hold on a share if the others confirm its epoch and the operator has answered their reports. Takes at most a second.

@@ -1,11 +1,12 @@
 //! What the coordinator and the signers of a signing attempt have in common: the checks of the share, sending, and blame.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
+use keyless_signer::validate::checked::Checked;
+use keyless_signer::wire::refusal::Refusal;
 use tss_wallet::sign::Verdict;
 use tss_wallet::sign::any_key::{AnyKeyItem, count_ecdsa};
-use tss_wallet::{KeyShare, MemberId, Outgoing, PartyIndex, Recipient, SessionId, SignError};
+use tss_wallet::{MemberId, Outgoing, Recipient, SessionId, SignError};
 
 use crate::env::{Chain, Environment};
 use crate::protocol::rollback;
@@ -15,8 +16,6 @@ use crate::session::messenger::Messenger;
 use crate::session::table::SessionKind;
 use crate::share::blame;
 use crate::share::epoch::EpochState;
-use crate::validate::request::Checked;
-use crate::wire::refusal::Refusal;
 use crate::wire::{Blob, Message, SessionHeader};
 
 /// Minimum lifetime of an approval request. One that expired immediately would be announced to the operator on every
@@ -49,34 +48,6 @@ pub(crate) fn post(channel: &Session<'_>, share_state: &EpochState, mut outgoing
 pub(super) fn in_epoch(share_state: &EpochState, header: &SessionHeader) -> Result<(), Refusal> {
     let epoch = share_state.epoch();
     if epoch == header.epoch { Ok(()) } else { Err(Refusal::OtherEpoch(epoch.0)) }
-}
-
-/// Returns the key share, if it is usable and none of these members is suspended or removed.
-pub(crate) fn ready_share(share_state: &EpochState, members: &[MemberId]) -> Result<Arc<KeyShare>, Refusal> {
-    let share = share_state.share().ok_or(Refusal::Locked)?;
-    if share_state.is_unconfirmed() {
-        return Err(Refusal::Restored);
-    }
-    share_state.check_up_to_date()?;
-    share_state.check_participants(members)?;
-    Ok(share)
-}
-
-/// Returns all parties that this member has banned. Refuses if one of them is a signer and the items need ECDSA.
-pub(crate) fn bans_beside(
-    share_state: &EpochState,
-    signers: &[PartyIndex],
-    items: &[AnyKeyItem],
-) -> Result<BTreeSet<PartyIndex>, Refusal> {
-    let banned = share_state.bans();
-    match signers.iter().find(|party| banned.contains(party)) {
-        Some(party) if needs_ecdsa(items) => Err(Refusal::Excluded(u16::from(party.get()))),
-        _ => Ok(banned),
-    }
-}
-
-pub(crate) fn members_of(share_state: &EpochState, parties: &[PartyIndex]) -> Vec<MemberId> {
-    parties.iter().filter_map(|party| share_state.public().roster.member(*party).copied()).collect()
 }
 
 /// Logs a failure with its culprit. Any ban was already stored when the message was processed.

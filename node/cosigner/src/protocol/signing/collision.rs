@@ -10,6 +10,8 @@
 use std::collections::HashSet;
 
 use bitcoin::{OutPoint, Transaction, Txid};
+use keyless_signer::validate::checked::Checked;
+use keyless_signer::wire::refusal::Refusal;
 use tss_wallet::MemberId;
 
 use crate::context::config::{Layout, Settings};
@@ -19,8 +21,6 @@ use crate::env::Chain;
 use crate::protocol::gossip;
 use crate::share::epoch::EpochState;
 use crate::share::reservations::coins::ReservedCoins;
-use crate::validate::request::Checked;
-use crate::wire::refusal::Refusal;
 
 /// Reserves a payment's coins for its coordinator, unless another payment spends one of them.
 pub(crate) fn reserve(
@@ -64,15 +64,6 @@ pub(crate) fn release(share_state: &EpochState, coordinator: MemberId, checked: 
 /// A coin's spender, unless the coordinator replaces it on purpose.
 fn rival(spender: Option<Transaction>, replaces: &[Txid]) -> Option<Transaction> {
     spender.filter(|spender| !replaces.contains(&spender.compute_txid()))
-}
-
-/// Lets the policy disregard this member's signatures of transactions that a block has ruled out.
-pub(crate) fn note_ruled_out(cx: Signer<'_>, share_state: &EpochState, checked: &Checked) {
-    share_state.enforcer().compare_with_chain(&checked.inputs, |coins| {
-        let is_gone = |coin: &OutPoint| cx.host.get().is_some_and(|host| host.is_gone(share_state.wallet(), *coin));
-        // The ledger follows a reorganization with a delay.
-        coins.iter().copied().filter(|coin| is_gone(coin) && cx.chain.output(coin).is_none()).collect()
-    });
 }
 
 /// The first input of the wallet that a rival in the mempool spends, or a block.

@@ -28,37 +28,39 @@ use std::time::Duration;
 use bitcoin::{OutPoint, Txid};
 use futures::future::LocalBoxFuture;
 use keyless_p2p::cosigners::peer_id_of;
+use keyless_signer::gate;
+use keyless_signer::machine::{Coordination, KeptUnlocked};
 use tss_wallet::policy::Denial;
 use tss_wallet::sign::LowR;
 use tss_wallet::sign::any_key::{AnyKeyItem, bytes_per_peer};
-use tss_wallet::{EcdsaMode, EcdsaModes, KeyShare, MemberId, PartyIndex, SessionId, Signature};
+use tss_wallet::{EcdsaMode, EcdsaModes, MemberId, PartyIndex, SessionId, Signature};
 
 use crate::context::parts::Signing;
 use crate::env::{Instant, caller, sleep};
 use crate::error::{Absence, Missing, MissingList, QuorumError};
 use crate::protocol::epoch_retry::{self, OtherEpoch};
-use crate::protocol::idempotency;
-use crate::protocol::repair_wait;
-use crate::protocol::signing::attempt::{members_of, needs_ecdsa, session_kind};
-use crate::protocol::signing::authorize::{self, Allowed};
+use crate::protocol::signing::attempt::{needs_ecdsa, session_kind};
+use crate::protocol::signing::authorize;
 use crate::protocol::signing::coordinator::chunks::CHUNK;
 use crate::protocol::signing::coordinator::gaps::Lag;
 use crate::protocol::signing::coordinator::selection::{Candidate, Selection};
-use crate::protocol::signing::gate;
 pub use crate::protocol::signing::tracker::Caller;
+use crate::protocol::{idempotency, repair_wait};
+use crate::wire::required_feature;
+use keyless_signer::schema::approval::OPEN_SECONDS;
+use keyless_signer::validate::checked::Checked;
+use keyless_signer::validate::request;
+use keyless_signer::validate::summary::Requester;
+use keyless_signer::wire::approval::{MAX_REPLACED, Provenance, SignedApproval};
+use keyless_signer::wire::refusal::Refusal;
+
 use crate::protocol::signing::tracker::{Owner, Tracker};
-use crate::schema::approval::OPEN_SECONDS;
 use crate::session::clock::slowest_transfer;
 use crate::session::messenger::ExpectedBytes;
 use crate::session::table::SessionInfo;
 use crate::share::epoch::EpochState;
 use crate::share::reservations::coins::ReservedCoins;
 use crate::timeouts::{BUSY_BACKOFF, MAX_SIGNING_SESSION, SIGNING_ROUND_TRIPS, SMALL_TRANSFER};
-use crate::validate::facts;
-use crate::validate::request::{self, Checked};
-use crate::validate::summary::Requester;
-use crate::wire::approval::{MAX_REPLACED, Provenance, SignedApproval, repeated_id};
-use crate::wire::refusal::Refusal;
 use crate::wire::version::Feature;
 use crate::wire::{CoinChoice, SessionHeader, SignRequest, Subject, protocol13};
 
@@ -148,11 +150,10 @@ async fn coordinate(
     // A delegate splits the transaction itself.
     let (count, chunk) =
         chunks::split(subject, if terms.delegation == Delegation::ToOthers { usize::MAX } else { CHUNK });
-    let opened = RefCell::new(None);
+    let unlocked = KeptUnlocked::default();
     let sign_chunk = async |number: usize| {
         let part = chunk(number);
-        let marks = share_state.leases().high_water_marks();
-        let checked = request::check(facts::own(cx.chain, share_state, &marks), &part, terms.idempotency_key);
+        let checked = Checked::new(cx.chain, share_state, cx.me(), &part, terms.idempotency_key);
         let checked = checked.map_err(|refusal| {
             authorize::log_early_refusal(
                 cx.chain,
@@ -168,7 +169,7 @@ async fn coordinate(
             Delegation::From(provenance) => (provenance.approvals.as_slice(), provenance.repeat),
             Delegation::None | Delegation::ToOthers => (&[][..], tracker.begin(&checked, terms.approval_seconds)?),
         };
-        let checked = Checked { request: repeated_id(&checked.request, repeat), ..checked };
+        let checked = checked.repeated(repeat);
         let began = Cell::new(Instant::now());
         // Reset for each chunk: no member can complete the transaction until this member has signed its last chunk.
         released.set(false);
@@ -180,7 +181,7 @@ async fn coordinate(
             let request = Request {
                 cx,
                 share_state,
-                opened: &opened,
+                unlocked: &unlocked,
                 subject: part.clone(),
                 checked: checked.clone(),
                 terms,
@@ -215,11 +216,7 @@ async fn coordinate(
     let overlap = share_state.others().all(|member| cx.peers.negotiated(&member).runs(EcdsaMode::V2));
     let signatures = chunks::sign_all(count, overlap, sign_chunk).await?;
     if count > 1
-        && let Ok(whole) = request::check(
-            facts::own(cx.chain, share_state, &share_state.leases().high_water_marks()),
-            subject,
-            terms.idempotency_key,
-        )
+        && let Ok(whole) = Checked::new(cx.chain, share_state, cx.me(), subject, terms.idempotency_key)
     {
         authorize::finished_in_parts(cx.chain, cx.settings, cx.peers, share_state, &whole, &signatures).await;
     }
@@ -242,8 +239,7 @@ fn attempt_bytes(subject: &Subject, items: &[AnyKeyItem], threshold: u8) -> u64 
 struct Request<'a> {
     cx: Signing<'a>,
     share_state: &'a EpochState,
-    /// The unlocked share that the request started with.
-    opened: &'a RefCell<Option<Arc<KeyShare>>>,
+    unlocked: &'a KeptUnlocked,
     subject: Subject,
     checked: Checked,
     terms: Terms<'a>,
@@ -291,10 +287,11 @@ impl Request<'_> {
         idempotency::admit(self.share_state, &self.cx.me(), &self.checked)
             .map_err(|refusal| self.turned_away(refusal))?;
         self.spare_operator()?;
-        let allowed = self.own_decision_unless_spent().await?;
+        let node = self.cx.signer();
+        let coordination = Coordination::new(&node, self.own_decision_unless_spent().await?, self.unlocked);
         self.agreed.borrow_mut().insert(self.share_state.me());
         let mut selection = Selection::after(self.share_state.failures().recent(Instant::now()));
-        let result = self.rounds(&mut selection, &allowed).await;
+        let result = self.rounds(&mut selection, &coordination).await;
         let result = result.map_err(|error| self.name_lag(self.name_outdated(self.or_collision(error))));
         match &result {
             Ok(_) => {
@@ -305,7 +302,7 @@ impl Request<'_> {
                 }
             }
             Err(error) => {
-                authorize::failed(self.cx.chain, self.share_state, &allowed, error);
+                authorize::failed(self.cx.chain, self.share_state, coordination.audit(), error);
                 if matches!(error, QuorumError::CoinTaken(_)) && !self.terms.last_draw {
                     self.withdraw_questions(&selection);
                 }
@@ -335,16 +332,20 @@ impl Request<'_> {
     }
 
     /// Makes attempts with one signer set after another.
-    async fn rounds(&self, selection: &mut Selection, allowed: &Allowed) -> Result<Vec<Signature>, QuorumError> {
+    async fn rounds(
+        &self,
+        selection: &mut Selection,
+        coordination: &Coordination<'_>,
+    ) -> Result<Vec<Signature>, QuorumError> {
         let one_round = !needs_ecdsa(&self.checked.items);
         let mut lag = Lag::default();
         loop {
             let turn = self.take_turn().await?;
             self.note_lag(&mut lag);
             let tried = if one_round {
-                self.roast(selection, allowed).await.map(Some)
+                self.roast(selection, coordination).await.map(Some)
             } else {
-                self.one_set(selection, allowed).await
+                self.one_set(selection, coordination).await
             };
             drop(turn);
             match tried {
@@ -367,16 +368,6 @@ impl Request<'_> {
                 Err(error) => return Err(lag.explain(error)),
             }
         }
-    }
-
-    /// The share to sign with. As in bitcoind, a request that started while the wallet was unlocked finishes even if
-    /// the wallet is locked between its chunks.
-    fn share(&self) -> Result<Arc<KeyShare>, QuorumError> {
-        let mut opened = self.opened.borrow_mut();
-        let of_epoch = opened.take().filter(|share| share.public().epoch == self.share_state.epoch());
-        let share = of_epoch.or_else(|| self.share_state.share()).ok_or(QuorumError::Locked)?;
-        *opened = Some(Arc::clone(&share));
-        Ok(share)
     }
 
     /// Makes members that disconnected and have since reconnected eligible again. Returns whether there were any.
@@ -428,7 +419,7 @@ impl Request<'_> {
 
     /// The newest ECDSA mode that all these signers run. A request without ECDSA signatures names none.
     fn mode(&self, signers: &[PartyIndex]) -> EcdsaMode {
-        let members = members_of(self.share_state, signers);
+        let members = self.share_state.members_of(signers);
         let all_run = |mode: &EcdsaMode| members.iter().all(|member| self.cx.peers.negotiated(member).runs(*mode));
         let mut newer = [EcdsaMode::V2, EcdsaMode::Library(LowR::Rerandomize)].into_iter();
         let chosen = if self.needs_v2() { Some(EcdsaMode::V2) } else { newer.find(all_run) };
@@ -437,7 +428,7 @@ impl Request<'_> {
 
     /// Whether the request has ECDSA signatures, and its epoch refuses the modes of earlier releases.
     fn needs_v2(&self) -> bool {
-        needs_ecdsa(&self.checked.items) && self.share().is_ok_and(|share| share.ecdsa_modes() == EcdsaModes::V2Only)
+        needs_ecdsa(&self.checked.items) && self.unlocked.ecdsa_modes(self.share_state) == Some(EcdsaModes::V2Only)
     }
 
     fn asking(&self, session: Option<SessionId>) -> Requester {
@@ -506,7 +497,7 @@ impl Request<'_> {
                 continue;
             }
             let speaks = self.cx.peers.negotiated(&member);
-            let lacks_feature = self.subject.required_feature().is_some_and(|feature| !speaks.has(feature));
+            let lacks_feature = required_feature(&self.subject).is_some_and(|feature| !speaks.has(feature));
             if lacks_feature || !speaks.runs(EcdsaMode::V2) && self.needs_v2() {
                 missing.push(Missing { member, why: Absence::MustUpgrade(speaks.protocol.into()) });
                 continue;
@@ -523,7 +514,7 @@ impl Request<'_> {
 
     /// The fastest t−1 members that are ready, in roster order.
     fn choose(&self, selection: &Selection) -> Result<Vec<MemberId>, QuorumError> {
-        let banned = members_of(self.share_state, &Vec::from_iter(self.share_state.bans()));
+        let banned = self.share_state.members_of(&Vec::from_iter(self.share_state.bans()));
         let needed = usize::from(self.share_state.threshold()) - 1;
         let (candidates, mut missing) = self.candidates(selection, &banned);
         if let Some(set) = selection.next(candidates.clone(), needed, &self.cx.me()) {
@@ -552,7 +543,7 @@ impl Request<'_> {
     /// The request sent to the signers of an attempt, without the nonces.
     fn sign_request(&self, session: SessionId, signers: &[PartyIndex], timeout: Duration) -> SignRequest {
         let asking = self.asking(Some(session));
-        let rejected = gate::rejected_request(self.cx.signer(), self.share_state, &self.checked);
+        let rejected = gate::rejected_request(&self.cx.signer(), self.share_state, &self.checked);
         SignRequest {
             approval_seconds: u32::try_from(asking.approval_seconds).unwrap_or(u32::MAX),
             agreed: asking.agreed.iter().map(|party| party.get()).collect(),

@@ -4,16 +4,17 @@
 //! its policy to the request both as this member's and as the asker's, so delegating escapes no rule but the asker's own. The
 //! asker keeps the payment: it does the waiting, and records and broadcasts the transaction.
 
+use keyless_signer::gate;
+use keyless_signer::wire::course::Ending;
+use keyless_signer::wire::refusal::Refusal;
 use tss_wallet::{MemberId, Signature};
 
 use crate::context::locks::LockKey;
 use crate::context::parts::Signing;
+use crate::protocol::signing::approver;
 use crate::protocol::signing::coordinator::{self, Delegation, Terms};
 use crate::protocol::signing::endings::final_ending;
-use crate::protocol::signing::{approver, gate};
-use crate::wire::approval::{Delegated, Referral};
-use crate::wire::course::Ending;
-use crate::wire::refusal::Refusal;
+use crate::wire::referral::{Delegated, Referral};
 use crate::wire::version::Feature;
 use crate::wire::{Blob, Message, SessionHeader};
 
@@ -32,7 +33,7 @@ async fn coordinate(
     let share_state = cx.shares.of_member(&header.wallet, &from).ok_or(Refusal::UnknownWallet)?;
     let _one_at_a_time = cx.locks.try_lock(LockKey::DelegatedBy(from)).ok_or(Refusal::Busy)?;
     let (asking, checked) = approver::check(cx.chain, cx.limits, cx.me(), &share_state, from, referral)?;
-    let own = approver::approve(cx.signer(), &share_state, &asking, &checked)?;
+    let own = gate::approve(&cx.signer(), &share_state, cx.peers.identity(), &asking, &checked)?;
     let (mut provenance, now) = (asking.provenance, cx.chain.now());
     provenance.approvals.retain(|approval| approval.member != own.member);
     provenance.approvals = gate::valid_approvals(&share_state, &provenance.approvals, (&checked.request, from), now);

@@ -1,12 +1,12 @@
 //! Tells from a failed signing attempt whether its request has ended, and how.
 
+use keyless_signer::error::reject_code::RejectCode;
+use keyless_signer::wire::course::Ending;
+use keyless_signer::wire::refusal::Refusal;
 use tss_wallet::policy::Denial;
 
-use crate::error::reject_code::RejectCode;
 use crate::error::{Absence, Missing, QuorumError};
 use crate::share::epoch::EpochState;
-use crate::wire::course::Ending;
-use crate::wire::refusal::Refusal;
 
 /// The ending of a request that failed after an operator rejected it or a policy refused it.
 pub(super) fn denial(error: &QuorumError) -> Option<Ending> {

@@ -2,6 +2,8 @@
 
 use bitcoin::Transaction;
 use bitcoin::consensus::encode::{deserialize, serialize};
+use keyless_signer::validate::mempool::{objection, test_with_parents};
+use keyless_signer::validate::summary::unsigned;
 use tss_wallet::MemberId;
 use tss_wallet::audit::{Entry, Kind};
 use tss_wallet::text::escape_controls;
@@ -11,8 +13,6 @@ use crate::env::Chain;
 use crate::session::messenger::Messenger;
 use crate::share::epoch::EpochState;
 use crate::share::registry::Shares;
-use crate::validate::mempool::{objection, test_with_parents};
-use crate::validate::summary::unsigned;
 use crate::wire::{Blob, Message, SessionHeader};
 
 /// Sends a fully signed transaction to the other members, which test it against their mempools. Skipped for embedded

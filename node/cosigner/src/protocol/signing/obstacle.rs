@@ -2,16 +2,16 @@
 
 use std::collections::BTreeSet;
 
+use keyless_signer::records::record::{self, GivenAnswer};
+use keyless_signer::wire::course::{ObstacleKind, PaymentObstacle};
+use keyless_signer::wire::refusal::Refusal;
 use tss_wallet::MemberId;
 
 use crate::context::parts::Publishing;
 use crate::error::{Absence, Missing, QuorumError};
 use crate::protocol::requests::obstacles;
-use crate::protocol::requests::record::{self, GivenAnswer};
 use crate::protocol::signing::endings::is_out;
 use crate::share::epoch::EpochState;
-use crate::wire::course::{ObstacleKind, PaymentObstacle};
-use crate::wire::refusal::Refusal;
 
 /// How directly removing an obstacle leads to the payment, most directly first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -7,35 +7,30 @@ pub mod one_round;
 
 use std::time::Duration;
 
+use keyless_signer::gate::{self, AuditTrail, Permit};
+use keyless_signer::machine::{Attempt, MachineError, Rounds};
+use keyless_signer::validate::checked::Checked;
+use keyless_signer::validate::request;
+use keyless_signer::validate::summary::Requester;
+use keyless_signer::wire::refusal::Refusal;
 use tss_wallet::roster::MAX_MEMBERS;
 use tss_wallet::sign::Verdict;
-use tss_wallet::sign::any_key::{AnyKeyItem, AnyKeyParams, largest_message};
-use tss_wallet::{EcdsaMode, EcdsaModes, MemberId, PartyIndex, SignError, SigningSession};
+use tss_wallet::sign::any_key::{AnyKeyItem, largest_message};
+use tss_wallet::{EcdsaMode, EcdsaModes, MemberId, PartyIndex, SignError};
 
 use crate::context::parts::Signer;
-use crate::env::{Chain, Environment, entropy};
 use crate::protocol::idempotency;
-use crate::protocol::signing::attempt::{
-    LEAST_OPEN_SECONDS, bans_beside, in_epoch, members_of, needs_ecdsa, note_failure, post, ready_share, session_kind,
-};
-use crate::protocol::signing::authorize::{self, Allowed};
-use crate::protocol::signing::collision;
-use crate::protocol::signing::pairs::Pairs;
+use crate::protocol::signing::attempt::{LEAST_OPEN_SECONDS, in_epoch, needs_ecdsa, note_failure, post, session_kind};
+use crate::protocol::signing::{authorize, collision};
 use crate::session::admission::RequestSlot;
 use crate::session::admission::rate::{CountedBytes, SPARE_BYTES};
 use crate::session::channel::{Received, Session};
 use crate::session::clock::Deadline;
-use crate::session::messenger::Messenger;
 use crate::session::table::{OpenError, SessionStep};
 use crate::share::epoch::EpochState;
 use crate::timeouts::{
     MAX_SIGNING_SESSION, MAX_SIGNING_TIMEOUT, PER_ACTIVE_SESSION, SIGNER_STUCK, SIGNER_STUCK_PER_ITEM, SMALL_TRANSFER,
 };
-use crate::validate::facts;
-use crate::validate::request::{self, Checked};
-use crate::validate::summary::Requester;
-use crate::wire::approval::repeated_id;
-use crate::wire::refusal::Refusal;
 use crate::wire::{CoinChoice, Message, PROTOCOL_VERSION, SessionHeader, SignRequest};
 
 /// A signing request as received.
@@ -98,29 +93,29 @@ async fn take_part(
     let Incoming { request, envelope, slot } = asked;
     in_epoch(share_state, &header)?;
     let signers = signers_of(share_state, &from, &request.signers)?;
-    let modes = ready_share(share_state, &members_of(share_state, &signers))?.ecdsa_modes();
+    let members = share_state.members_of(&signers);
+    share_state.check_ready(&members)?;
     if request.agreed.len() > MAX_MEMBERS {
         return Err(Refusal::Malformed("more have agreed than there can be members".to_owned()));
     }
     let key = request.idempotency_key.as_deref();
-    let marks = share_state.leases().high_water_marks();
     let checked = {
         // Validation can be slow and still end in a refusal, so run one at a time per peer.
         let turn = cx.limits.peer_lock(from);
         let _turn = turn.lock();
-        request::check(facts::asked_by(from, cx.chain, share_state, &marks), &request.subject, key)?
+        Checked::new(cx.chain, share_state, from, &request.subject, key)?
     };
-    let checked = Checked { request: repeated_id(&checked.request, request.provenance.repeat), ..checked };
-    let (items, kind) = (checked.items.clone(), session_kind(&checked));
-    if modes == EcdsaModes::V2Only && request.mode != EcdsaMode::V2 && needs_ecdsa(&items) {
+    let checked = checked.repeated(request.provenance.repeat);
+    let items = &checked.items;
+    if share_state.ecdsa_modes() == Some(EcdsaModes::V2Only) && request.mode != EcdsaMode::V2 && needs_ecdsa(items) {
         return Err(Refusal::OtherVersion(PROTOCOL_VERSION));
     }
     // Free the PSBT: it can be many times the size of its transaction, and the session may last a minute. Keep a
     // one-round request's envelope until its nonces are consumed, because it may be needed as evidence.
     drop(request.subject);
     let envelope = Some(envelope).filter(|_| !request.nonces.is_empty());
-    let _held = cx.sessions.byte_quota().take(from, weight(&checked, &items), SPARE_BYTES).ok_or(Refusal::Busy)?;
-    let banned = bans_beside(share_state, &signers, &items)?;
+    let _held = cx.sessions.byte_quota().take(from, weight(&checked, items), SPARE_BYTES).ok_or(Refusal::Busy)?;
+    share_state.check_not_banned(&signers, items)?;
     let mut coins = match (request.coins, checked.txid) {
         (CoinChoice::Wallet, Some(txid)) => {
             Some(collision::reserve(cx, share_state, from, txid, &checked, &request.provenance.replaces)?)
@@ -128,9 +123,7 @@ async fn take_part(
         _ => None,
     };
     idempotency::admit(share_state, &from, &checked)?;
-    let members: Vec<MemberId> =
-        signers.iter().filter_map(|party| share_state.public().roster.member(*party).copied()).collect();
-    let mut info = cx.transport().session_info(&header, kind, from);
+    let mut info = cx.transport().session_info(&header, session_kind(&checked), from);
     info.signers.clone_from(&members);
     info.txid = checked.txid;
     let timeout =
@@ -155,14 +148,15 @@ async fn take_part(
         provenance: *request.provenance,
     };
     *judged = true;
-    let allowed = authorize::decide(cx, share_state, &asking, &checked).await?;
-    let params = AnyKeyParams { session: header.session, signers, items, banned };
+    let permit = gate::decide(&cx, share_state, &asking, &checked).await?;
+    let trail = permit.audit().clone();
+    let attempt = Attempt { session: header.session, signers };
     let is_reserved = coins.is_some();
     let part =
-        Part { cx, share_state, channel: &channel, asking: &asking, allowed: &allowed, checked: &checked, is_reserved };
+        Part { cx, share_state, channel: &channel, asking: &asking, trail: &trail, checked: &checked, is_reserved };
     let signed = match envelope {
-        None => run(part, &params, request.mode, deadline).await,
-        Some(envelope) => one_round::sign(part, &params, &request.nonces, envelope, deadline).await,
+        None => run(part, permit, &attempt, request.mode, deadline).await,
+        Some(envelope) => one_round::sign(part, permit, &attempt, &request.nonces, envelope, deadline).await,
     };
     if signed == Ok(false) {
         channel.discard_queued();
@@ -189,35 +183,56 @@ struct Part<'a> {
     share_state: &'a EpochState,
     channel: &'a Session<'a>,
     asking: &'a Requester,
-    allowed: &'a Allowed,
+    trail: &'a AuditTrail,
     checked: &'a Checked,
     /// Whether the payment's coins are reserved here.
     is_reserved: bool,
 }
 
 impl Part<'_> {
-    /// The last checks before this member's partial signature is released.
-    async fn release(self) -> Result<(), Refusal> {
+    /// Stops the partial signature if the payment has lost its reserved coins.
+    fn check_coins(self) -> Result<(), Refusal> {
         if self.is_reserved {
             collision::release(self.share_state, self.asking.coordinator, self.checked)?;
         }
-        authorize::release(self.cx, self.share_state, self.allowed, self.checked).await
+        Ok(())
+    }
+
+    /// The refusal for the coordinator. A failure of the protocol is also logged.
+    fn refusal(self, error: impl Into<MachineError>) -> Refusal {
+        let Self { cx, share_state, channel, .. } = self;
+        let error = match error.into() {
+            MachineError::Protocol(error) => error,
+            MachineError::Refused(refusal) | MachineError::Vetoed(refusal) => return refusal,
+        };
+
+        note_failure(cx.chain, cx.env, cx.peers, share_state, channel.header().session, &error, || channel.evidence());
+        match error {
+            // Give the same refusal for a failed check and for a step skipped because of the resulting ban.
+            SignError::Ban { culprit, .. } | SignError::Banned(culprit) => Refusal::Excluded(u16::from(culprit.get())),
+            _ => Refusal::Failed(error.to_string()),
+        }
     }
 }
 
 /// Runs the signing protocol. Returns true if this member completed its part.
-async fn run(part: Part<'_>, params: &AnyKeyParams, mode: EcdsaMode, deadline: Deadline) -> Result<bool, Refusal> {
-    let Part { cx, share_state, channel, asking, allowed, checked, .. } = part;
+async fn run(
+    part: Part<'_>,
+    permit: Permit,
+    attempt: &Attempt,
+    mode: EcdsaMode,
+    deadline: Deadline,
+) -> Result<bool, Refusal> {
+    let Part { cx, share_state, channel, asking, trail, checked, .. } = part;
     let coordinator = asking.coordinator;
-    let items = u32::try_from(params.items.len()).unwrap_or(u32::MAX).min(2_000);
+    let items = u32::try_from(checked.items.len()).unwrap_or(u32::MAX).min(2_000);
     let stuck_after =
         SIGNER_STUCK.plus(SIGNER_STUCK_PER_ITEM * items + PER_ACTIVE_SESSION * channel.other_active_sessions());
-    let share = share_state.share().ok_or(Refusal::Locked)?;
     let mut syncing = authorize::Syncing::start(cx.env, share_state);
-    let pairs = Pairs::of(cx.transport(), share_state, channel, params);
-    let started = pairs.check().and_then(|()| SigningSession::start_in(mode, share, params, &entropy::bytes()));
-    let (mut session, outgoing) =
-        started.map_err(|error| failed(cx.chain, cx.env, cx.peers, share_state, channel, &error))?;
+    if needs_ecdsa(&checked.items) {
+        channel.use_pairs();
+    }
+    let (mut session, outgoing) = Rounds::join(&cx, permit, attempt, mode).map_err(|error| part.refusal(error))?;
     post(channel, share_state, outgoing);
     let mut reported_stuck = false;
     let mut next_deadline = channel.earlier(channel.deadline(stuck_after), deadline);
@@ -225,37 +240,31 @@ async fn run(part: Part<'_>, params: &AnyKeyParams, mode: EcdsaMode, deadline: D
         if let Some(signatures) = session.finished() {
             break signatures;
         }
-        let waiting: Vec<MemberId> = members_of(share_state, &session.waiting_for());
+        let waiting: Vec<MemberId> = share_state.members_of(&session.waiting_for());
         channel.set_state(SessionStep::Signing, waiting.iter().copied());
         let received = channel.next(next_deadline).await;
         // Another session may have banned one of the pairs meanwhile.
-        pairs.check().map_err(|error| failed(cx.chain, cx.env, cx.peers, share_state, channel, &error))?;
+        session.check_not_banned().map_err(|error| part.refusal(error))?;
         match received {
             Received::Message(from, Message::Protocol(bodies)) => {
                 let Some(index) = share_state.index_of(&from) else { continue };
                 let mut moved = false;
                 for body in bodies {
-                    match pairs.receive(&mut session, index, &body.0) {
-                        Ok(outgoing) => {
-                            if session.gives_share() {
-                                syncing.finish().await?;
-                                part.release().await?;
-                            }
-                            if !outgoing.is_empty() {
-                                pairs.send_unless_banned(|| post(channel, share_state, outgoing)).map_err(|error| {
-                                    failed(cx.chain, cx.env, cx.peers, share_state, channel, &error)
-                                })?;
-                            }
+                    let veto = async || syncing.finish().await.and_then(|()| part.check_coins());
+                    match session.receive(index, &body.0, veto).await {
+                        Ok(reply) => {
+                            let sent = session.send(reply, |outgoing| post(channel, share_state, outgoing));
+                            sent.map_err(|error| part.refusal(error))?;
                             moved = true;
                             channel.progressed();
                         }
-                        Err(error) if error.verdict() == Verdict::Dropped => {
+                        Err(MachineError::Protocol(error)) if error.verdict() == Verdict::Dropped => {
                             tracing::warn!(session = %channel.header().session, %from, %error, "message dropped");
                             // Skip the rest of the batch: an honest peer sends nothing more along with a dropped
                             // message.
                             break;
                         }
-                        Err(error) => return Err(failed(cx.chain, cx.env, cx.peers, share_state, channel, &error)),
+                        Err(error) => return Err(part.refusal(error)),
                     }
                 }
                 if moved {
@@ -290,24 +299,7 @@ async fn run(part: Part<'_>, params: &AnyKeyParams, mode: EcdsaMode, deadline: D
             }
         }
     };
-    authorize::signed(cx.transport(), share_state, asking, allowed, checked, &signatures);
-    tracing::info!(session = %channel.header().session, wallet = share_state.name(), items = params.items.len(), "signed");
+    authorize::signed(cx.transport(), share_state, asking, trail, checked, &signatures);
+    tracing::info!(session = %channel.header().session, wallet = share_state.name(), items = checked.items.len(), "signed");
     Ok(true)
-}
-
-/// Logs a signing failure and converts it to a refusal for the coordinator.
-fn failed(
-    chain: &dyn Chain,
-    env: &Environment,
-    peers: &Messenger,
-    share_state: &EpochState,
-    channel: &Session<'_>,
-    error: &SignError,
-) -> Refusal {
-    note_failure(chain, env, peers, share_state, channel.header().session, error, || channel.evidence());
-    match error {
-        // Give the same refusal for a failed check and for a step skipped because of the resulting ban.
-        SignError::Ban { culprit, .. } | SignError::Banned(culprit) => Refusal::Excluded(u16::from(culprit.get())),
-        _ => Refusal::Failed(error.to_string()),
-    }
 }

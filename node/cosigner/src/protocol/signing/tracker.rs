@@ -4,22 +4,22 @@
 use std::cell::RefCell;
 use std::fmt;
 
-use tss_wallet::MemberId;
-use tss_wallet::SessionId;
+use keyless_signer::lifecycle::{Event, State, node_stopped};
+use keyless_signer::records::record;
+use keyless_signer::validate::checked::Checked;
+use keyless_signer::wire::approval::repeated_id;
+use keyless_signer::wire::course::{Ask, AskDetails, DetailedAsk, Ending, MAX_INPUTS, MAX_RECIPIENTS, Matter};
+use tss_wallet::{MemberId, SessionId};
 
 use crate::context::parts::Signing;
 use crate::env::Chain;
 use crate::error::{Missing, QuorumError};
-use crate::lifecycle::{Event, State, node_stopped};
-use crate::protocol::requests::{self, record};
+use crate::protocol::requests;
 use crate::protocol::signing::endings::{denial, final_ending};
 use crate::protocol::signing::obstacle;
 use crate::protocol::warnings::outdated_members;
 use crate::session::messenger::Messenger;
 use crate::share::epoch::EpochState;
-use crate::validate::request::Checked;
-use crate::wire::approval::repeated_id;
-use crate::wire::course::{Ask, AskDetails, DetailedAsk, Ending, MAX_INPUTS, MAX_RECIPIENTS, Matter};
 
 /// How often one transaction gets a new request id. Further requests reuse the first.
 const MAX_REPEATS: u32 = 255;

@@ -5,13 +5,13 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use keyless_signer::env::rate::Bucket;
+use keyless_signer::wire::refusal::Refusal;
 use parking_lot::{Mutex, MutexGuard};
 use tss_wallet::{MemberId, WalletId};
 
 use crate::env::Instant;
-use crate::session::admission::rate::Bucket;
 use crate::timeouts::AUTOMATIC_RETRY;
-use crate::wire::refusal::Refusal;
 
 const TRY_AGAIN_DOUBLINGS: u32 = 6;
 /// Burst limit on one member's requests for state gossip. A member sends one for each wallet that it opens.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use keyless_signer::wire::course::Ending;
 use serde::{Deserialize, Serialize};
 use tss_wallet::keys::fallback::FallbackTerms;
 use tss_wallet::{Epoch, MemberId, PublicKeys, SessionId, WalletId};
@@ -10,7 +11,6 @@ use tss_wallet::{Epoch, MemberId, PublicKeys, SessionId, WalletId};
 use crate::env::Instant;
 use crate::share::changes::wait::{StoredWait, Wait};
 use crate::share::changes::{Change, Completed, Creation, Goal, Progress};
-use crate::wire::course::Ending;
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct StoredChange {

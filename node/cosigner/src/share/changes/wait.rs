@@ -5,6 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use keyless_signer::wire::consent::Consent;
+use keyless_signer::wire::refusal::Refusal;
 use serde::{Deserialize, Serialize};
 use tss_wallet::MemberId;
 use tss_wallet::policy::Denial;
@@ -12,8 +14,6 @@ use tss_wallet::policy::Denial;
 use crate::env::Instant;
 use crate::error::{Absence, Missing, MissingList, Obstacle, QuorumError};
 use crate::timeouts::{AUTOMATIC_RETRY, CHANGE_RECONNECT_DELAY};
-use crate::wire::consent::Consent;
-use crate::wire::refusal::Refusal;
 
 /// Attempts after this many are spaced by a delay that doubles, up to `MAX_DOUBLINGS` times.
 const PROMPT_ATTEMPTS: u32 = 8;

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
+use keyless_signer::schema::keys::{POSTPONED_PREFIX, UNAPPLIED_PREFIX};
 use tss_wallet::store::{Batch, StoreError};
 use tss_wallet::{Family, WalletDb};
 
-use crate::schema::keys::{POSTPONED_PREFIX, UNAPPLIED_PREFIX};
 use crate::share::facts::log::FactKey;
 
 /// No more facts are accepted while this many wait to be applied, as they do while the wallet is not loaded.

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use keyless_signer::wire::facts::{Fact, Topic};
+
 use crate::share::facts::log::FactKey;
-use crate::wire::facts::{Fact, Topic};
 
 /// The facts with a value, by topic and subject prefix. The logs' quotas bound them.
 #[derive(Default)]

@@ -5,12 +5,12 @@
 
 use std::collections::BTreeSet;
 
+use keyless_signer::error::facts::FactError;
+use keyless_signer::wire::facts::{Compaction, Topic};
 use tss_wallet::MemberId;
 
-use crate::error::facts::FactError;
 use crate::share::facts::FactStore;
 use crate::share::facts::update::Update;
-use crate::wire::facts::{Compaction, Topic};
 
 /// The number of changes to locks between two searches for dead facts.
 const SEARCH_INTERVAL: usize = 500;

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use keyless_signer::wire::facts::{Compaction, Fact, Topic};
 use tss_wallet::MemberId;
-
-use crate::wire::facts::{Compaction, Fact, Topic};
 
 #[derive(Default)]
 pub(super) struct Compactions {

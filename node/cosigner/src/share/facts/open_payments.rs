@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use keyless_signer::wire::course::PAYMENT;
+use keyless_signer::wire::facts::Topic;
+
 use crate::share::facts::log::FactKey;
-use crate::wire::course::PAYMENT;
-use crate::wire::facts::Topic;
 
 /// Beyond this many changes, all requests are read again.
 const MAX_CHANGED: usize = 4_096;

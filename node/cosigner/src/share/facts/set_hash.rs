@@ -2,9 +2,9 @@
 //! Micciancio). A 256-bit sum or XOR would let an author craft two sets of its facts with the same hash.
 
 use bitcoin::hashes::{Hash, HashEngine, sha256};
+use keyless_signer::wire::facts::FactId;
 use serde::{Deserialize, Serialize};
 
-use crate::wire::facts::FactId;
 use crate::wire::replication::Digest;
 
 /// Least significant first.

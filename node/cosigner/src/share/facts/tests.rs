@@ -1,10 +1,10 @@
+use keyless_signer::wire::facts::{Class, MAX_VALUE_BYTES};
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{Rng, SeedableRng};
 use tempfile::TempDir;
 
 use super::*;
-use crate::wire::facts::{Class, MAX_VALUE_BYTES};
 
 const WALLET: WalletId = WalletId([9; 32]);
 
@@ -177,7 +177,7 @@ fn the_queue_for_the_ledger_outlasts_a_restart_and_has_a_limit() {
 
 #[test]
 fn the_index_that_a_backup_has_omitted_is_rebuilt_at_the_next_load() {
-    use crate::schema::keys::{LOG_INDEX_OMITTED, LOG_INDEX_PREFIX};
+    use keyless_signer::schema::keys::{LOG_INDEX_OMITTED, LOG_INDEX_PREFIX};
     let (mut restored, other) = (Member::new(1), Member::new(2));
     for number in 0..600 {
         restored.write(&(number % 500).to_string(), Some("own"));

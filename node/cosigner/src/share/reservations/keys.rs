@@ -4,10 +4,10 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use bitcoin::Txid;
+use keyless_signer::schema::approval::OPEN_SECONDS_UNATTENDED;
 use tss_wallet::{MemberId, SessionId};
 
 use crate::env::Instant;
-use crate::schema::approval::OPEN_SECONDS_UNATTENDED;
 use crate::share::reservations::Wait;
 use crate::timeouts::KEY_WAITER_TTL;
 use crate::wire::idempotency::KeyRequest;

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use bitcoin::{Amount, ScriptBuf};
 use keyless_cosigner::protocol::{address_lease, suspension};
-use keyless_cosigner::share::leases::{Grant, MAX_REPORTED, MAX_UNUSED};
-use keyless_cosigner::wire::refusal::Refusal;
 use keyless_cosigner::wire::{LeaseRange, Message};
 use keyless_rpc::wallet::backend::Wallets;
+use keyless_signer::state::leases::{Grant, MAX_REPORTED, MAX_UNUSED};
+use keyless_signer::wire::refusal::Refusal;
 use keyless_sim::cluster::{Cluster, payment, until};
 use tokio::time::Instant;
 use tss_wallet::wallet::keychain::{AddressType, Branch, ChainId, KeyId};

@@ -1,8 +1,8 @@
 //! A co-signer that is on a node's list but is not a member of its wallet learns nothing about that wallet and is
 //! granted nothing from it.
 
-use keyless_cosigner::wire::refusal::Refusal;
 use keyless_cosigner::wire::{KeygenProgress, LeaseRange, Message, SessionHeader};
+use keyless_signer::wire::refusal::Refusal;
 use keyless_sim::chain::FakeChain;
 use tss_wallet::MemberId;
 use tss_wallet::wallet::keychain::{AddressType, Branch, ChainId};

@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use keyless_cosigner::session::admission::rate::{BURST, PER_SECOND, SPARE_BYTES};
 use keyless_cosigner::session::table::MAX_SESSIONS_PER_PEER;
-use keyless_cosigner::wire::refusal::Refusal;
 use keyless_cosigner::wire::{self, Frame, Message, SessionHeader};
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_p2p::cosigners::{Carrier, Event, peer_id_of};
+use keyless_signer::wire::refusal::Refusal;
 use keyless_sim::cluster::{WAIT_TIMEOUT, until};
 use tokio::time::Instant;
 use tss_wallet::SessionId;

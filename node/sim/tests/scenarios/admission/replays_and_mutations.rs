@@ -14,15 +14,16 @@ use std::time::Duration;
 
 use bitcoin::{Amount, OutPoint, ScriptBuf};
 use keyless_cosigner::share::blame::accusations;
-use keyless_cosigner::wire::counter::{CounterValue, SignedCounter};
 use keyless_cosigner::wire::extension::Notice;
-use keyless_cosigner::wire::idempotency::{GossipedPayment, KeyAnswer, KeyRequest};
-use keyless_cosigner::wire::refusal::Refusal;
+use keyless_cosigner::wire::idempotency::{KeyAnswer, KeyRequest};
 use keyless_cosigner::wire::{
     self, AddressLabel, Blob, CoinChoice, Frame, KeygenProgress, Message, Outcome, SessionHeader, SignRequest, Subject,
 };
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_p2p::cosigners::{Carrier, PeerId, peer_id_of, public_key_of};
+use keyless_signer::wire::counter::{CounterValue, SignedCounter};
+use keyless_signer::wire::idempotency::GossipedPayment;
+use keyless_signer::wire::refusal::Refusal;
 use keyless_sim::cluster::{Cluster, Node, fund, send};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};

@@ -6,15 +6,16 @@ use bitcoin::OutPoint;
 use bitcoin::hex::DisplayHex;
 use keyless_cosigner::env::Chain;
 use keyless_cosigner::protocol::replication;
-use keyless_cosigner::protocol::signing::authorize::{self, Allowed};
-use keyless_cosigner::validate::request::Checked;
-use keyless_cosigner::validate::summary::Requester;
-use keyless_cosigner::validate::{facts, request};
-use keyless_cosigner::wire::approval::{COOKIE_USER, Provenance, SignedApproval};
-use keyless_cosigner::wire::course::{ANSWER, ANSWERING_USER, Ask, Ending, Matter, OperatorAnswer, PAYMENT};
-use keyless_cosigner::wire::facts::Topic;
-use keyless_cosigner::wire::refusal::Refusal;
+use keyless_cosigner::protocol::signing::authorize;
 use keyless_cosigner::wire::{Blob, InputKey, Subject};
+use keyless_signer::gate::{self, Permit};
+use keyless_signer::validate::checked::Checked;
+use keyless_signer::validate::summary::Requester;
+use keyless_signer::validate::{facts, request};
+use keyless_signer::wire::approval::{COOKIE_USER, Provenance, SignedApproval};
+use keyless_signer::wire::course::{ANSWER, ANSWERING_USER, Ask, Ending, Matter, OperatorAnswer, PAYMENT};
+use keyless_signer::wire::facts::Topic;
+use keyless_signer::wire::refusal::Refusal;
 use serde_json::json;
 use tss_wallet::MemberId;
 use tss_wallet::policy::Denial;
@@ -42,13 +43,11 @@ impl Gate {
         let psbt = Blob(spend_to(OutPoint::new(coinbase.compute_txid(), 0), amount).serialize());
         let inputs = vec![InputKey { input: 0, key, sighash: 1 }];
         let subject = Subject::Transaction { psbt, inputs, change: Vec::new(), first: 0, count: 1 };
-        let checked =
-            request::check(facts::own(chain.as_ref(), &state, &state.leases().high_water_marks()), &subject, None)
-                .unwrap();
+        let checked = Checked::new(chain.as_ref(), &state, state.member(), &subject, None).unwrap();
         Self { office, checked }
     }
 
-    async fn decide_with(&self, coordinator: usize, provenance: Provenance) -> Result<Allowed, Refusal> {
+    async fn decide_with(&self, coordinator: usize, provenance: Provenance) -> Result<Permit, Refusal> {
         let (cluster, agreed) = (&self.office.0, Vec::new());
         let asking = Requester {
             coordinator: member(cluster, coordinator),
@@ -57,8 +56,8 @@ impl Gate {
             approval_seconds: 600,
             provenance,
         };
-        authorize::decide(
-            cluster.nodes[0].manager.core().unwrap().signer(),
+        gate::decide(
+            &cluster.nodes[0].manager.core().unwrap().signer(),
             &share_state(cluster, 0),
             &asking,
             &self.checked,
@@ -70,13 +69,13 @@ impl Gate {
         self.decide_with(coordinator, Provenance::default()).await.err()
     }
 
-    async fn release(&self, allowed: &Allowed) -> Result<(), Refusal> {
+    async fn release(&self, allowed: &Permit) -> Result<(), Refusal> {
         let core = self.office.0.nodes[0].manager.core().unwrap();
-        authorize::release(core.signer(), &share_state(&self.office.0, 0), allowed, &self.checked).await
+        allowed.commit(&core.signer()).await
     }
 
     /// Asks as the second member, and approves.
-    async fn approved(&self, provenance: Provenance) -> Allowed {
+    async fn approved(&self, provenance: Provenance) -> Permit {
         assert_eq!(self.decide_with(1, provenance.clone()).await.unwrap_err(), Refusal::NeedsApproval);
         self.office.approve(0).await;
         self.decide_with(1, provenance).await.unwrap()

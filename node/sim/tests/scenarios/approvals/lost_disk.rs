@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use bitcoin::{Network, ScriptBuf};
 use keyless_cosigner::QuorumError;
-use keyless_cosigner::wire::refusal::Refusal;
 use keyless_rpc::wallet::backend::{ApprovalKind, Wallets};
+use keyless_signer::wire::refusal::Refusal;
 use keyless_sim::assert_cause;
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, Node, until};

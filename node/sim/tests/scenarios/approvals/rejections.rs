@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use keyless_cosigner::wire::Message;
-use keyless_cosigner::wire::course::Ending;
 use keyless_p2p::cosigners::memory::Fate;
+use keyless_signer::wire::course::Ending;
 use keyless_sim::assert_cause;
 use keyless_wallet::errors::WaitError;
 use serde_json::{Value, json};

@@ -8,16 +8,18 @@ use keyless_cosigner::QuorumError;
 use keyless_cosigner::env::Chain;
 use keyless_cosigner::error::Absence;
 use keyless_cosigner::protocol::signing::authorize;
-use keyless_cosigner::schema::keys::POLICY;
-use keyless_cosigner::schema::records::VersionedPolicy;
-use keyless_cosigner::share::enforcer::PolicyEnforcer;
-use keyless_cosigner::validate::summary::Requester;
-use keyless_cosigner::validate::{facts, request};
-use keyless_cosigner::wire::approval::{Provenance, SignedApproval};
-use keyless_cosigner::wire::refusal::Refusal;
 use keyless_cosigner::wire::{Blob, InputKey, Subject};
 use keyless_rpc::error::RpcError;
 use keyless_rpc::wallet::backend::{RequestState, SendNote, WalletHandle};
+use keyless_signer::gate;
+use keyless_signer::policy::enforcer::PolicyEnforcer;
+use keyless_signer::schema::keys::POLICY;
+use keyless_signer::schema::records::VersionedPolicy;
+use keyless_signer::validate::checked::Checked;
+use keyless_signer::validate::summary::Requester;
+use keyless_signer::validate::{facts, request};
+use keyless_signer::wire::approval::{Provenance, SignedApproval};
+use keyless_signer::wire::refusal::Refusal;
 use keyless_sim::cluster::{Cluster, payment, send};
 use keyless_sim::{assert_cause, assert_missing, has_cause, links};
 use tokio::task::JoinHandle;
@@ -194,21 +196,20 @@ async fn only_the_named_members_signature_over_the_exact_request_counts() {
             bitcoin::OutPoint::new(cluster.chain.mine(&state.keys().derive(key).unwrap().script)[0].compute_txid(), 0);
         let (psbt, inputs) = (Blob(spend_to(coin, LARGE).serialize()), vec![InputKey { input: 0, key, sighash: 1 }]);
         let subject = Subject::Transaction { psbt, inputs, change: Vec::new(), first: 0, count: 1 };
-        request::check(facts::own(core.chain().as_ref(), &state, &state.leases().high_water_marks()), &subject, None)
-            .unwrap()
+        Checked::new(core.chain().as_ref(), &state, state.member(), &subject, None).unwrap()
     });
     let decide = async |coordinator: usize, checked, approvals| {
         let (coordinator, agreed) = (member(&cluster, coordinator), vec![share_state(&cluster, 2).me()]);
         let provenance = Provenance { approvals, ..Provenance::default() };
         let asking = Requester { coordinator, session: None, agreed, approval_seconds: 60, provenance };
-        authorize::decide(core.signer(), &state, &asking, checked).await
+        gate::decide(&core.signer(), &state, &asking, checked).await
     };
     let awaits = Refusal::AwaitsApproval(vec![member(&cluster, 2)]);
 
     // Two coordinators each find room under the first rule. Only one may use it.
     let (one, other) = (decide(1, &first, Vec::new()).await.unwrap(), decide(2, &second, Vec::new()).await.unwrap());
-    authorize::release(core.signer(), &state, &one, &first).await.unwrap();
-    assert_eq!(authorize::release(core.signer(), &state, &other, &second).await, Err(awaits.clone()));
+    one.commit(&core.signer()).await.unwrap();
+    assert_eq!(other.commit(&core.signer()).await, Err(awaits.clone()));
     assert_eq!(Vec::from_iter(wallets[0].policy_status().unwrap().used), [(86_400, Amount::from_int_btc(50))]);
 
     let now = cluster.chain.now();
@@ -222,7 +223,7 @@ async fn only_the_named_members_signature_over_the_exact_request_counts() {
         assert_eq!(decide(1, &second, vec![worthless]).await.unwrap_err(), awaits);
     }
     let allowed = decide(1, &second, vec![signed(2, &second.request, now + 60)]).await.unwrap();
-    assert_eq!(authorize::release(core.signer(), &state, &allowed, &second).await, Ok(()));
+    assert_eq!(allowed.commit(&core.signer()).await, Ok(()));
 }
 
 #[keyless_sim::test]

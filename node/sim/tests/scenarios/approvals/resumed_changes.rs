@@ -5,10 +5,10 @@ use std::path::Path;
 use bitcoin::secp256k1::{SECP256K1, SecretKey};
 use bitcoin::{Amount, CompressedPublicKey, Network, PrivateKey, ScriptBuf};
 use keyless_cosigner::QuorumError;
-use keyless_cosigner::wire::course::Ending;
 use keyless_rpc::wallet::backend::{
     CreateWallet, DescriptorRequest, Encryption, QuorumSpec, RequestCourse, RequestState, Wallets,
 };
+use keyless_signer::wire::course::Ending;
 use keyless_sim::assert_cause;
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, Node, until, wait_for};

@@ -6,13 +6,13 @@ use std::time::Duration;
 use bitcoin::{Amount, Txid};
 use keyless_cosigner::env::Chain;
 use keyless_cosigner::protocol::replication;
-use keyless_cosigner::wire::course::{Ask, Ending, Matter, PAYMENT};
-use keyless_cosigner::wire::facts::Topic;
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_rpc::error::RpcError;
 use keyless_rpc::wallet::backend::{
     BumpRequest, FeeChoice, FeeRate, RequestCourse, RequestState, SendNote, UnspentFilter, Wallets,
 };
+use keyless_signer::wire::course::{Ask, Ending, Matter, PAYMENT};
+use keyless_signer::wire::facts::Topic;
 use keyless_sim::assert_cause;
 use keyless_sim::cluster::{Cluster, Node, options, payment, until, wait_for};
 use keyless_sim::disk::CrashImage;

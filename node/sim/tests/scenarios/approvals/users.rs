@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use keyless_cosigner::wire::approval::COOKIE_USER;
 use keyless_rpc::caller::scope;
 use keyless_rpc::wallet::backend::{RequestState, SendNote, WalletHandle};
+use keyless_signer::wire::approval::COOKIE_USER;
 use keyless_sim::assert_cause;
 use keyless_sim::cluster::{Cluster, payment};
 use keyless_wallet::errors::ApprovalError;

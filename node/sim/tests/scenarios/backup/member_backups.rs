@@ -9,10 +9,10 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use bitcoin::{Amount, OutPoint};
 use keyless_cosigner::env::{Disk, open_when_free};
-use keyless_cosigner::wire::refusal::Refusal;
 use keyless_p2p::cosigners::Identity;
 use keyless_p2p::cosigners::memory::{Fate, Hub};
 use keyless_rpc::wallet::backend::{RestoreWallet, SighashType, Wallets};
+use keyless_signer::wire::refusal::Refusal;
 use keyless_sim::assert_cause;
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, Node, fund, options, send, wait_for};

@@ -3,15 +3,16 @@
 //!
 //! They run on threads, because a check never yields: on one thread, two checks of a pair could not overlap.
 
+use keyless_sim::theft::ShareOnDisk;
 use std::collections::BTreeMap;
 
 use bitcoin::hashes::Hash;
 use keyless_cosigner::error::Absence;
 use keyless_cosigner::protocol::signing::coordinator::{self, Terms};
 use keyless_cosigner::share::blame::accusations;
-use keyless_cosigner::wire::refusal::Refusal;
 use keyless_cosigner::wire::{self, Blob, CoinChoice, Frame, Message, SessionHeader, SignRequest, Subject};
 use keyless_p2p::cosigners::Event;
+use keyless_signer::wire::refusal::Refusal;
 use keyless_sim::assert_cause;
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, WAIT_TIMEOUT};
@@ -47,7 +48,7 @@ fn first_message(asker: &Requester, session: SessionId, text: &str) -> Vec<u8> {
     let message = bitcoin::sign_message::signed_msg_hash(text).to_byte_array();
     let items = vec![SignItem { key: asker.key, message }];
     let params = SignParams { session, signers: signers(asker), items, banned: Default::default() };
-    let share = asker.raw.share_state.share().unwrap();
+    let share = asker.raw.share_state.stolen_share().unwrap();
     SigningSession::start_in(EcdsaMode::V2, share, &(&params).into(), &rand::random()).unwrap().1.remove(0).body
 }
 

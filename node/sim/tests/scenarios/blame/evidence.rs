@@ -1,5 +1,6 @@
 //! Evidence in accusations: the envelopes that the culprit signed, whatever their subject or size.
 
+use keyless_sim::theft::ShareOnDisk;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,10 +11,10 @@ use keyless_cosigner::schema::accusation::Accusation;
 use keyless_cosigner::session::evidence::EVIDENCE_BYTES;
 use keyless_cosigner::share::blame::accusations;
 use keyless_cosigner::wire::contributions::{self, Contributions};
-use keyless_cosigner::wire::refusal::peer_name;
 use keyless_cosigner::wire::{self, Blob, Message, Proposal, SessionHeader};
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_p2p::cosigners::{Event, PeerId, public_key_of};
+use keyless_signer::wire::refusal::peer_name;
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::until;
 use tss_wallet::{
@@ -102,7 +103,7 @@ fn part(one: &Proposer, header: &SessionHeader, told: &Proposal, parts: &Contrib
         context: contributions::bind(sha256::Hash::hash(&postcard::to_allocvec(told).unwrap()).to_byte_array(), parts),
         old: Arc::new(keys),
     };
-    let share = raw.share_state.share();
+    let share = raw.share_state.stolen_share();
     Redeal::start_for(EcdsaModes::V2Only, params, None, raw.identity.clone(), share.as_deref(), rand::random()).unwrap()
 }
 

@@ -1,5 +1,6 @@
 //! Every operator sees a wallet's fallback terms, and no coordinator can give members different ones.
 
+use keyless_sim::theft::ShareOnDisk;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -11,10 +12,10 @@ use keyless_cosigner::QuorumError;
 use keyless_cosigner::error::Absence;
 use keyless_cosigner::wire::contributions::{self, Contributions};
 use keyless_cosigner::wire::imports::ProposedImports;
-use keyless_cosigner::wire::refusal::{Refusal, peer_name};
 use keyless_cosigner::wire::{Blob, Invitation, Message, Proposal, ReshareKind, SessionHeader};
 use keyless_rpc::error::RpcError;
 use keyless_rpc::wallet::backend::{AddressType, CreateWallet, Loaded, Wallets};
+use keyless_signer::wire::refusal::{Refusal, peer_name};
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, Node, WAIT_TIMEOUT, until};
 use keyless_sim::{assert_cause, assert_missing, links};
@@ -214,7 +215,7 @@ async fn a_proposal_cannot_change_or_withhold_the_terms_or_import_keys() {
         context: contributions::bind(without_terms.to_byte_array(), &parts),
     };
     for member in [dealer, newcomer] {
-        let (identity, share) = (raw.identity.clone(), raw.share_state.share());
+        let (identity, share) = (raw.identity.clone(), raw.share_state.stolen_share());
         let (machine, said) =
             Redeal::start_for(EcdsaModes::V2Only, params.clone(), None, identity, share.as_deref(), [3; 32]).unwrap();
         raw.send(member, &header, &Message::Begin(parts.clone()));

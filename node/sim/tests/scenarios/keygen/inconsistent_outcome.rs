@@ -6,11 +6,11 @@ use std::sync::{Arc, Mutex};
 
 use keyless_cosigner::error::Absence;
 use keyless_cosigner::wire::acknowledgement::Acknowledgements;
-use keyless_cosigner::wire::refusal::Refusal;
 use keyless_cosigner::wire::{self, Frame, KeygenProgress, Message};
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_p2p::cosigners::{Event, public_key_of};
 use keyless_rpc::wallet::backend::{CreateWallet, Wallets};
+use keyless_signer::wire::refusal::Refusal;
 use keyless_sim::assert_cause;
 use keyless_sim::cluster::{Cluster, Node, until};
 use tss_wallet::MemberId;

@@ -3,8 +3,8 @@
 
 use bitcoin::Network;
 use bitcoin::hashes::Hash;
-use keyless_cosigner::wire::refusal::{Refusal, peer_name};
 use keyless_cosigner::wire::{Blob, Invitation, Message, PROTOCOL_VERSION, SessionHeader};
+use keyless_signer::wire::refusal::{Refusal, peer_name};
 use keyless_sim::chain::FakeChain;
 use tss_wallet::wallet::keychain::AddressType;
 use tss_wallet::{DkgParams, Epoch, MemberId, Roster, SessionId, Split, WalletId};

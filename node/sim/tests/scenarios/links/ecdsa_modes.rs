@@ -1,12 +1,13 @@
 //! A quorum moves from the ECDSA modes of earlier releases to `EcdsaMode::V2`, one member at a time.
 
+use keyless_sim::theft::ShareOnDisk;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};
 
 use keyless_cosigner::error::Absence;
-use keyless_cosigner::wire::refusal::Refusal;
 use keyless_cosigner::wire::{Message, PROTOCOL_VERSION, SignRequest};
 use keyless_p2p::cosigners::memory::Fate;
+use keyless_signer::wire::refusal::Refusal;
 use keyless_sim::cluster::{Cluster, until};
 use keyless_sim::links;
 use tss_wallet::seal::SealKey;
@@ -38,7 +39,7 @@ async fn with_old_shares(count: usize) -> Cluster {
     let (mut machines, mut queue) = (BTreeMap::new(), VecDeque::new());
     for (index, node) in cluster.nodes.iter().enumerate() {
         let (identity, share) =
-            (SigningIdentity::from_seed(node.options.identity.seed()), share_state(&cluster, index).share());
+            (SigningIdentity::from_seed(node.options.identity.seed()), share_state(&cluster, index).stolen_share());
         let (machine, out) = Redeal::start(params.clone(), identity, share.as_deref(), rand::random()).unwrap();
         queue.extend(out.into_iter().map(|message| (machine.me(), message)));
         machines.insert(machine.me(), (index, machine));
@@ -59,7 +60,7 @@ async fn with_old_shares(count: usize) -> Cluster {
 }
 
 fn modes_of(cluster: &Cluster) -> Vec<EcdsaModes> {
-    (0..cluster.nodes.len()).map(|index| share_state(cluster, index).share().unwrap().ecdsa_modes()).collect()
+    (0..cluster.nodes.len()).map(|index| share_state(cluster, index).ecdsa_modes().unwrap()).collect()
 }
 
 /// Records the mode of every signing request from now on.

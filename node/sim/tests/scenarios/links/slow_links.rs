@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use bitcoin::{Amount, OutPoint, Psbt};
 use keyless_cosigner::wire::extension::Notice;
-use keyless_cosigner::wire::refusal::{Refusal, peer_name};
 use keyless_cosigner::wire::{Message, SessionHeader};
 use keyless_p2p::cosigners::PeerId;
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_rpc::wallet::backend::{PsbtOptions, Wallets};
+use keyless_signer::wire::refusal::{Refusal, peer_name};
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, until, wait_for};
 use keyless_sim::links::{self, Link};

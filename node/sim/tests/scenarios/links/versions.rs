@@ -2,9 +2,9 @@
 
 use keyless_cosigner::error::Absence;
 use keyless_cosigner::wire::extension::Notice;
-use keyless_cosigner::wire::refusal::Refusal;
 use keyless_cosigner::wire::{self, Blob, Frame, Message};
 use keyless_p2p::cosigners::Event;
+use keyless_signer::wire::refusal::Refusal;
 use keyless_sim::cluster::Cluster;
 use keyless_sim::{assert_cause, assert_missing, links};
 use tss_wallet::MemberId;

@@ -11,18 +11,19 @@ use bitcoin::{
     Address, Amount, Denomination, Network, OutPoint, Psbt, PublicKey, ScriptBuf, TxOut, Txid, WPubkeyHash, Witness,
 };
 use keyless_cosigner::env::Chain;
-use keyless_cosigner::protocol::signing::authorize::{self, Allowed};
-use keyless_cosigner::protocol::signing::finished;
+use keyless_cosigner::protocol::signing::{authorize, finished};
 use keyless_cosigner::protocol::{idempotency, rollback};
-use keyless_cosigner::schema::approval::{Approval, Payment};
-use keyless_cosigner::share::leases::MAX_REPORTED;
-use keyless_cosigner::validate::facts;
-use keyless_cosigner::validate::request::{Checked, check};
-use keyless_cosigner::validate::summary::Requester;
-use keyless_cosigner::wire::refusal::{Refusal, peer_name};
 use keyless_cosigner::wire::{Blob, InputKey, OutputKey, Subject};
 use keyless_cosigner::{Cosigner, EpochState, QuorumError};
 use keyless_rpc::wallet::backend::{PsbtOptions, SighashType, WalletHandle};
+use keyless_signer::gate::{self, Permit};
+use keyless_signer::schema::approval::{Approval, Payment};
+use keyless_signer::state::leases::MAX_REPORTED;
+use keyless_signer::validate::checked::Checked;
+use keyless_signer::validate::facts;
+use keyless_signer::validate::request::check;
+use keyless_signer::validate::summary::Requester;
+use keyless_signer::wire::refusal::{Refusal, peer_name};
 use keyless_sim::cluster::{Cluster, wait_for};
 use keyless_sim::rpc::Client;
 use serde_json::json;
@@ -67,8 +68,7 @@ impl Member {
     }
 
     fn subject(&self, subject: &Subject, name: Option<&str>) -> Checked {
-        let marks = self.share_state.leases().high_water_marks();
-        check(facts::own(self.core.chain().as_ref(), &self.share_state, &marks), subject, name).unwrap()
+        Checked::new(self.core.chain().as_ref(), &self.share_state, self.share_state.member(), subject, name).unwrap()
     }
 
     /// Validates a request to sign the first input.
@@ -78,15 +78,15 @@ impl Member {
         self.subject(&Subject::Transaction { psbt, inputs, change, first: 0, count: 1 }, name)
     }
 
-    async fn decide(&self, checked: &Checked) -> Result<Allowed, Refusal> {
+    async fn decide(&self, checked: &Checked) -> Result<Permit, Refusal> {
         let (coordinator, agreed) = (self.core.me(), vec![self.share_state.me()]);
         let asking =
             Requester { coordinator, session: None, agreed, approval_seconds: 60, provenance: Default::default() };
-        authorize::decide(self.core.signer(), &self.share_state, &asking, checked).await
+        gate::decide(&self.core.signer(), &self.share_state, &asking, checked).await
     }
 
     /// Authorizes the same request repeatedly until a decision is omitted from the audit log.
-    async fn left_out(&self, checked: &Checked) -> Allowed {
+    async fn left_out(&self, checked: &Checked) -> Permit {
         let guard = self.share_state.enforcer();
         for _ in 0..10_000 {
             let before = guard.head();
@@ -124,33 +124,33 @@ async fn authorization_is_rechecked_before_a_partial_signature_is_released() {
     authorize::sync(share_state).unwrap();
     assert_eq!(share_state.enforcer().synced_count(), settled + 1);
 
-    let release = async |checked: &Checked| authorize::release(core.signer(), share_state, &allowed, checked).await;
-    assert_eq!(release(&checked).await, Ok(()));
+    let release = async || allowed.commit(&core.signer()).await;
+    assert_eq!(release().await, Ok(()));
     // One block advances the clock by ten minutes.
     member.coin();
-    assert_eq!(release(&checked).await, Ok(()));
-    authorize::failed(core.chain().as_ref(), share_state, &allowed, &QuorumError::Stopped);
+    assert_eq!(release().await, Ok(()));
+    authorize::failed(core.chain().as_ref(), share_state, allowed.audit(), &QuorumError::Stopped);
     let times: Vec<u64> =
         share_state.enforcer().entries(4, 0).unwrap().iter().map(|(_, _, entry)| entry.time).collect();
     assert!(times[2].min(times[3]) >= times[0] + 600, "{times:?}");
     let other = member.checked(&spend(member.coin()), &[], Some("rent"));
-    assert_eq!(release(&other).await, Err(Refusal::OtherTransaction));
+    assert_eq!(member.decide(&other).await.unwrap().commit(&core.signer()).await, Err(Refusal::OtherTransaction));
     // Another transaction now spends the coin. The policy decides whether that matters.
     let mut rival = spend_to(coin, ONE).unsigned_tx;
     rival.input[0].witness.push([1_u8]);
     cluster.chain.submit(&rival, true).unwrap();
-    assert_eq!(release(&checked).await, Err(Refusal::Mempool("txn-mempool-conflict".to_owned())));
+    assert_eq!(release().await, Err(Refusal::Mempool("txn-mempool-conflict".to_owned())));
     member.follow(&Policy { test_acceptance: false, ..open.clone() }).await;
-    assert_eq!(release(&checked).await, Err(Refusal::Policy(Denial::Resign(coin.to_string()))));
+    assert_eq!(release().await, Err(Refusal::Policy(Denial::Resign(coin.to_string()))));
     let trusting = Policy { test_acceptance: false, resign: true, ..open };
     member.follow(&trusting).await;
-    assert_eq!(release(&checked).await, Ok(()));
+    assert_eq!(release().await, Ok(()));
     member.follow(&Policy { test_acceptance: false, ..strict(Vec::new()) }).await;
-    assert_eq!(release(&checked).await, Err(Refusal::Policy(Denial::NoRule)));
+    assert_eq!(release().await, Err(Refusal::Policy(Denial::NoRule)));
     member.follow(&trusting).await;
     let me = peer_name(&core.me());
     wallet.suspend(&me, Some("a test")).await.unwrap();
-    assert_eq!(release(&checked).await, Err(Refusal::Suspended(me.clone())));
+    assert_eq!(release().await, Err(Refusal::Suspended(me.clone())));
     wallet.suspend(&me, None).await.unwrap();
     // The member detects that it was rolled back.
     rollback::compare(
@@ -159,7 +159,7 @@ async fn authorization_is_rechecked_before_a_partial_signature_is_released() {
         core.me(),
         Some(&counter_proving_rollback(share_state, core.identity())),
     );
-    assert_eq!(release(&checked).await, Err(Refusal::RolledBack));
+    assert_eq!(release().await, Err(Refusal::RolledBack));
     assert_eq!(member.decide(&checked).await.unwrap_err(), Refusal::RolledBack);
     member.cluster.shutdown().await;
 }
@@ -181,7 +181,7 @@ async fn request_whose_key_a_successor_has_taken_meanwhile_counts_as_not_signed(
 
     let successor = core.state_by_name("new").unwrap();
     assert!(successor.payments().remember_payment("rent", Txid::all_zeros(), &[OutPoint::null()]).unwrap());
-    let released = authorize::release(core.signer(), share_state, &allowed, &checked).await;
+    let released = allowed.commit(&core.signer()).await;
     assert_eq!(released, Err(Refusal::OtherTransaction));
     drop(allowed);
     let log = share_state.enforcer().entries(10, 0).unwrap();
@@ -229,9 +229,13 @@ async fn log_names_the_rule_that_came_closest() {
 #[keyless_sim::test]
 async fn operator_is_told_that_a_transaction_may_sign_an_unknown_text() {
     let member = Member::new().await;
-    member.follow(&Policy { messages: true, ..strict(vec![rule("all", None, Action::Ask)]) }).await;
-    let mut checked = member.checked(&spend(member.coin()), &[], None);
-    checked.spend.as_mut().unwrap().may_sign_text = true;
+    let asks = strict(vec![rule("all", None, Action::Ask)]);
+    member.follow(&Policy { messages: true, unknown_prevouts: true, test_acceptance: false, ..asks }).await;
+    // BIP322 signs a text by spending a coin of no value that exists nowhere.
+    let script_pubkey = member.share_state.keys().derive(KEY).unwrap().script;
+    let mut psbt = spend_to(OutPoint::new(Txid::from_byte_array([7; 32]), 0), Amount::ZERO);
+    psbt.inputs[0].witness_utxo = Some(bitcoin::TxOut { value: Amount::ZERO, script_pubkey });
+    let checked = member.checked(&psbt, &[], None);
     assert_eq!(member.decide(&checked).await.unwrap_err(), Refusal::NeedsApproval);
     assert!(member.question(&checked).details.has_unknown_text);
     member.cluster.shutdown().await;
@@ -382,11 +386,11 @@ async fn signatures_approval_requests_and_refusals_are_logged_in_full() {
 async fn partial_signature_waits_until_its_only_log_entry_is_durable() {
     let member = Member::new().await;
     let (guard, checked) = (member.share_state.enforcer(), member.checked(&spend(member.coin()), &[], None));
-    let waits_for_the_disk = async |allowed: Allowed| {
+    let waits_for_the_disk = async |allowed: Permit| {
         guard.sync().unwrap();
         // Any later sync to disk also makes this decision durable.
         member.decide(&checked).await.unwrap();
-        authorize::release(member.core.signer(), &member.share_state, &allowed, &checked).await.unwrap();
+        allowed.commit(&member.core.signer()).await.unwrap();
         guard.synced_count() == guard.count()
     };
     assert!(!waits_for_the_disk(member.decide(&checked).await.unwrap()).await);
@@ -399,9 +403,7 @@ async fn signing_one_payment_repeatedly_cannot_fill_the_audit_log() {
     let member = Member::new().await;
     member.follow(&Policy { test_acceptance: false, ..strict(vec![rule("all", None, Action::Sign)]) }).await;
     let [signed, other] = [(); 2].map(|()| member.checked(&spend(member.coin()), &[], None));
-    authorize::release(member.core.signer(), &member.share_state, &member.decide(&signed).await.unwrap(), &signed)
-        .await
-        .unwrap();
+    member.decide(&signed).await.unwrap().commit(&member.core.signer()).await.unwrap();
     let guard = member.share_state.enforcer();
     let asking = Requester {
         coordinator: member.core.me(),
@@ -410,10 +412,10 @@ async fn signing_one_payment_repeatedly_cannot_fill_the_audit_log() {
         approval_seconds: 60,
         provenance: Default::default(),
     };
-    let entries_to_the_end = async |checked: &Checked, allowed: Allowed| {
+    let entries_to_the_end = async |checked: &Checked, allowed: Permit| {
         let before = guard.head().entries;
-        authorize::release(member.core.signer(), &member.share_state, &allowed, checked).await.unwrap();
-        authorize::signed(member.core.transport(), &member.share_state, &asking, &allowed, checked, &[]);
+        allowed.commit(&member.core.signer()).await.unwrap();
+        authorize::signed(member.core.transport(), &member.share_state, &asking, allowed.audit(), checked, &[]);
         guard.head().entries - before
     };
     assert_eq!(entries_to_the_end(&signed, member.decide(&signed).await.unwrap()).await, 2);
@@ -481,7 +483,7 @@ async fn change_is_watched_before_release_and_refused_if_over_quota() {
     let release = async |checked: &Checked| {
         let allowed = member.decide(checked).await.unwrap();
         authorize::sync(share_state).unwrap();
-        authorize::release(core.signer(), share_state, &allowed, checked).await
+        allowed.commit(&core.signer()).await
     };
     let beyond = end(CHANGE.chain) + 5;
     let checked = ask(beyond);

@@ -8,14 +8,16 @@ use keyless_cosigner::QuorumError;
 use keyless_cosigner::error::Absence;
 use keyless_cosigner::protocol::signing::authorize;
 use keyless_cosigner::protocol::signing::coordinator::{self, Delegation, Terms};
-use keyless_cosigner::schema::keys::POLICY;
-use keyless_cosigner::schema::records::VersionedPolicy;
-use keyless_cosigner::validate::facts;
-use keyless_cosigner::validate::request::check;
-use keyless_cosigner::validate::summary::Requester;
-use keyless_cosigner::wire::refusal::Refusal;
 use keyless_cosigner::wire::{Message, Subject};
 use keyless_p2p::cosigners::memory::Fate;
+use keyless_signer::gate;
+use keyless_signer::schema::keys::POLICY;
+use keyless_signer::schema::records::VersionedPolicy;
+use keyless_signer::validate::checked::Checked;
+use keyless_signer::validate::facts;
+use keyless_signer::validate::request::check;
+use keyless_signer::validate::summary::Requester;
+use keyless_signer::wire::refusal::Refusal;
 use keyless_sim::cluster::Cluster;
 use tss_wallet::Family;
 use tss_wallet::policy::{Action, CrossScheme, Denial, Restrictions};
@@ -81,7 +83,7 @@ async fn a_coordinator_refuses_every_crossing_script_before_it_asks_anybody_and_
             let subject = spend(&cluster, kind, |_| vec![case.clone()], |_| {});
             let error = sign(&cluster, &subject).await.unwrap_err();
             assert!(matches!(&error, QuorumError::OwnRefusal(why) if *why == refusal(0)), "{case:?}: {error:?}");
-            let checked = check(facts::own(core.chain().as_ref(), &state, &[]), &subject, None).unwrap();
+            let checked = Checked::new(core.chain().as_ref(), &state, state.member(), &subject, None).unwrap();
             assert_eq!(authorize::dry_run(core.signer(), &state, core.me(), &checked).await, Err(refusal(0)));
         }
     }
@@ -148,7 +150,8 @@ async fn no_operator_is_asked_to_approve_a_delegated_crossing_request() {
 async fn no_share_is_released_if_the_field_was_set_after_the_decision() {
     let cluster = cluster().await;
     let (core, state) = (cluster.nodes[0].manager.core().unwrap(), share_state(&cluster, 0));
-    let checked = check(facts::own(core.chain().as_ref(), &state, &[]), &crossing(&cluster, Bech32m), None).unwrap();
+    let checked =
+        Checked::new(core.chain().as_ref(), &state, state.member(), &crossing(&cluster, Bech32m), None).unwrap();
     let asking = Requester {
         coordinator: core.me(),
         session: None,
@@ -156,8 +159,8 @@ async fn no_share_is_released_if_the_field_was_set_after_the_decision() {
         approval_seconds: 60,
         provenance: Default::default(),
     };
-    let allowed = authorize::decide(core.signer(), &state, &asking, &checked).await.unwrap();
+    let allowed = gate::decide(&core.signer(), &state, &asking, &checked).await.unwrap();
     refuse_on(&cluster, &[0]).await;
-    assert_eq!(authorize::release(core.signer(), &state, &allowed, &checked).await, Err(refusal(0)));
+    assert_eq!(allowed.commit(&core.signer()).await, Err(refusal(0)));
     cluster.shutdown().await;
 }

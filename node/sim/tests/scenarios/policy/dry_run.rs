@@ -3,8 +3,8 @@
 use bitcoin::hashes::Hash;
 use bitcoin::{Amount, OutPoint, Psbt, Txid};
 use keyless_cosigner::env::Chain;
-use keyless_cosigner::wire::refusal::{Refusal, peer_name};
 use keyless_rpc::wallet::backend::PsbtOptions;
+use keyless_signer::wire::refusal::{Refusal, peer_name};
 use tss_wallet::MemberId;
 use tss_wallet::policy::{Action, Conditions, Limit, Policy, Rule};
 

@@ -2,8 +2,8 @@
 
 use bitcoin::{OutPoint, ScriptBuf, TxOut};
 use keyless_cosigner::env::Chain;
-use keyless_cosigner::validate::facts::facts;
 use keyless_cosigner::wire::InputKey;
+use keyless_signer::validate::facts::facts;
 use tss_wallet::MemberId;
 use tss_wallet::wallet::keychain::{AddressType, Branch, ChainId, KeyId};
 

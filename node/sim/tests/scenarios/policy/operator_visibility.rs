@@ -91,12 +91,12 @@ async fn suspended_member_cannot_block_signing_by_suspending_all_others() {
     let names: Vec<String> = cluster.nodes.iter().map(name).collect();
     let victims: Vec<MemberId> =
         cluster.nodes.iter().map(|node| MemberId(node.options.identity.public_key())).collect();
-    wallets[0].suspend(&keyless_cosigner::wire::refusal::peer_name(&liar.me), Some("a liar")).await.unwrap();
+    wallets[0].suspend(&keyless_signer::wire::refusal::peer_name(&liar.me), Some("a liar")).await.unwrap();
     let say = |entries, members: &[MemberId]| {
         let message = Message::Suspensions { entries, members: members.to_vec() };
         victims.iter().for_each(|victim| liar.send(*victim, &liar.header(), &message));
     };
-    let by_liar = vec![keyless_cosigner::wire::refusal::peer_name(&liar.me)];
+    let by_liar = vec![keyless_signer::wire::refusal::peer_name(&liar.me)];
     say(7, &victims);
     for node in &cluster.nodes {
         wait_for("shown", async || suspended(node, &names[1]).await == (by_liar.clone(), false)).await;

@@ -21,7 +21,7 @@ const REASONS: [&str; 14] = [
 ];
 
 /// Where the enums are defined.
-const SOURCE_DIRS: [&str; 3] = ["node/cosigner/src", "tss-wallet/src", "tss-wallet/shares/src"];
+const SOURCE_DIRS: [&str; 4] = ["node/cosigner/src", "node/signer/src", "tss-wallet/src", "tss-wallet/shares/src"];
 /// The crates whose tests count.
 const TESTED_CRATES: [&str; 4] = ["node/cosigner", "node/wallet", "node/sim", "tss-wallet"];
 

@@ -11,12 +11,13 @@ use bitcoin::transaction::{self, InputWeightPrediction, predict_weight};
 use bitcoin::{
     Amount, Network, OutPoint, Psbt, PublicKey, ScriptBuf, Transaction, TxIn, TxOut, Txid, Witness, secp256k1,
 };
-use keyless_cosigner::validate::request::{
-    Checked, ImportedKeySet, LEASE_WINDOW, MAX_HASHED_BYTES, MAX_ITEMS, MAX_TEXT_BYTES, Own, check,
-};
-use keyless_cosigner::wire::idempotency::MAX_KEY_BYTES;
-use keyless_cosigner::wire::refusal::Refusal;
 use keyless_cosigner::wire::{Blob, InputKey, OutputKey, Subject};
+use keyless_signer::validate::request::Findings;
+use keyless_signer::validate::request::{
+    ImportedKeySet, LEASE_WINDOW, MAX_HASHED_BYTES, MAX_ITEMS, MAX_TEXT_BYTES, Own, check,
+};
+use keyless_signer::wire::idempotency::MAX_KEY_BYTES;
+use keyless_signer::wire::refusal::Refusal;
 use keyless_sim::chain::FakeChain;
 use tss_wallet::keys::fallback::FallbackTerms;
 use tss_wallet::policy::{self, Action, Denial, Facts, Policy, SpendBook, Verdict};
@@ -66,12 +67,12 @@ impl Member {
         OutPoint::new(self.chain.mine(script)[0].compute_txid(), 0)
     }
 
-    pub fn check(&self, psbt: &Psbt, inputs: &[InputKey], change: &[OutputKey]) -> Result<Checked, Refusal> {
+    pub fn check(&self, psbt: &Psbt, inputs: &[InputKey], change: &[OutputKey]) -> Result<Findings, Refusal> {
         self.part(psbt, inputs, change, inputs.len() as u32)
     }
 
     /// Validates a request for the first `count` signatures among `inputs`.
-    fn part(&self, psbt: &Psbt, inputs: &[InputKey], change: &[OutputKey], count: u32) -> Result<Checked, Refusal> {
+    fn part(&self, psbt: &Psbt, inputs: &[InputKey], change: &[OutputKey], count: u32) -> Result<Findings, Refusal> {
         let subject = Subject::Transaction {
             psbt: Blob(psbt.serialize()),
             inputs: inputs.to_vec(),

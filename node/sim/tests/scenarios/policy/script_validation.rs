@@ -8,10 +8,11 @@ use bitcoin::secp256k1::{SECP256K1, SecretKey, XOnlyPublicKey};
 use bitcoin::sighash::{EcdsaSighashType, Prevouts, SighashCache, TapSighashType};
 use bitcoin::taproot::{LeafVersion, TaprootBuilder};
 use bitcoin::{Amount, Network, OutPoint, Psbt, PubkeyHash, PublicKey, ScriptBuf, TapNodeHash, TxOut, Txid, Witness};
-use keyless_cosigner::validate::request::{Checked, check};
-use keyless_cosigner::wire::refusal::Refusal;
-use keyless_cosigner::wire::script_input::{ScriptInput, SpendPath};
 use keyless_cosigner::wire::{Blob, OutputKey, Subject};
+use keyless_signer::validate::request::Findings;
+use keyless_signer::validate::request::check;
+use keyless_signer::wire::refusal::Refusal;
+use keyless_signer::wire::script_input::{ScriptInput, SpendPath};
 use tss_wallet::keys::{ChildStep, ImportedKeyRef, KeyRef};
 use tss_wallet::policy::{self, Action, Denial, Facts, Limit, Policy, SpendBook, Verdict};
 use tss_wallet::sign::any_key::{AnyKeyItem, SignMethod};
@@ -143,7 +144,7 @@ impl Case {
         Psbt { inputs: vec![self.shown.clone()], ..spending(&[coin], vec![burn_output(COIN - FEE)]) }
     }
 
-    fn check(&self, member: &Member, key: KeyRef) -> Result<Checked, Refusal> {
+    fn check(&self, member: &Member, key: KeyRef) -> Result<Findings, Refusal> {
         check(member.own(), &request(&self.psbt(member.coin(&self.coin)), &[self.named(0, key)], &[]), None)
     }
 
@@ -167,7 +168,7 @@ fn leaf_pk(key: PublicKey) -> ScriptBuf {
     Builder::new().push_x_only_key(&key.inner.into()).push_opcode(OP_CHECKSIG).into_script()
 }
 
-fn verdict(policy: &Policy, checked: Checked) -> Verdict {
+fn verdict(policy: &Policy, checked: Findings) -> Verdict {
     let facts = Facts {
         request: checked.request,
         coordinator: MemberId([2; 32]),
@@ -254,7 +255,7 @@ fn one_input_takes_many_signatures_and_its_coin_counts_once() {
     let mut named = Vec::from_iter(named);
     named.push(ScriptInput { path: SpendPath::TaprootLeaf(second.tapscript_leaf_hash()), ..named[0] });
     let psbt = case.psbt(member.coin(&case.coin));
-    let Checked { items, spend, .. } = check(member.own(), &request(&psbt, &named, &[]), None).unwrap();
+    let Findings { items, spend, .. } = check(member.own(), &request(&psbt, &named, &[]), None).unwrap();
     assert_eq!((items.len(), spend.unwrap().exposed), (1_000, COIN));
     assert!(items[0].message == items[998].message && items[0].message != items[999].message);
     let twice = check(member.own(), &request(&psbt, &[named[0]; 2], &[]), None);

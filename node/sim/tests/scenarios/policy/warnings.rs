@@ -5,13 +5,13 @@ use std::sync::Arc;
 use bitcoin::{Amount, ScriptBuf};
 use keyless_cosigner::protocol::replication;
 use keyless_cosigner::protocol::warnings::{LOOSENING_SHOWN_SECONDS, publish_loosening, recent_loosenings};
-use keyless_cosigner::share::warnings::reports;
 use keyless_cosigner::timeouts::MAINTENANCE_INTERVAL;
-use keyless_cosigner::wire::facts::Topic;
-use keyless_cosigner::wire::warnings::{
+use keyless_rpc::wallet::backend::{Recipient, SendNote, SpendRequest, Wallets, Warning, WarningKind};
+use keyless_signer::state::replica::reports;
+use keyless_signer::wire::facts::Topic;
+use keyless_signer::wire::warnings::{
     DiskFailure, Loosening, MAX_CHANGES, MAX_LOOSENINGS, MAX_TEXT_CHARS, Report, SuspensionList,
 };
-use keyless_rpc::wallet::backend::{Recipient, SendNote, SpendRequest, Wallets, Warning, WarningKind};
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, Node, fund, send, wait_for};
 use keyless_sim::links;

@@ -3,10 +3,10 @@
 use bitcoin::consensus::encode::serialize;
 use bitcoin::hashes::Hash;
 use bitcoin::{MerkleBlock, OutPoint, Transaction, Txid};
-use keyless_cosigner::wire::facts::{Class, Fact, LogId, MAX_VALUE_BYTES, Topic};
 use keyless_cosigner::wire::replication::{Page, Reply, Request};
 use keyless_cosigner::wire::{self, Blob, Frame, Message};
 use keyless_p2p::cosigners::{Event, public_key_of};
+use keyless_signer::wire::facts::{Class, Fact, LogId, MAX_VALUE_BYTES, Topic};
 use keyless_sim::cluster::Cluster;
 use keyless_wallet::ChainView;
 use keyless_wallet::chain_view::Chain;

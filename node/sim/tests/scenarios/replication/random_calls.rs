@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bitcoin::{Amount, ScriptBuf, Txid};
-use keyless_cosigner::wire::facts::Class;
 use keyless_rpc::wallet::backend::{ReceiveRequest, Wallets};
+use keyless_signer::wire::facts::Class;
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, Node, fund, payment, until};
 use keyless_sim::runtime::simulate_seed;

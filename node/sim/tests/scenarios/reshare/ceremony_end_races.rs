@@ -6,13 +6,12 @@ use std::time::Duration;
 
 use bitcoin::Amount;
 use keyless_cosigner::MembershipConfig;
-use keyless_cosigner::session::table::SessionInfo;
-use keyless_cosigner::session::table::SessionStep;
-use keyless_cosigner::wire::refusal::{Refusal, peer_name};
+use keyless_cosigner::session::table::{SessionInfo, SessionStep};
 use keyless_cosigner::wire::{Message, Proposal};
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_p2p::cosigners::peer_id_of;
 use keyless_rpc::wallet::backend::Wallets;
+use keyless_signer::wire::refusal::{Refusal, peer_name};
 use keyless_sim::assert_cause;
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, Node, fund, send, wait_for};
@@ -99,7 +98,7 @@ async fn locking_during_a_refresh_does_not_abort_it() {
     assert_eq!(core.state_by_name("w").unwrap().epoch(), Epoch(0));
     assert!(refresh.await.unwrap().unwrap().absent.is_empty());
     wait_for("it has the new share", async || core.state_by_name("w").unwrap().epoch() == Epoch(1)).await;
-    assert!(core.state_by_name("w").unwrap().share().is_none(), "and it is locked");
+    assert!(core.state_by_name("w").unwrap().is_locked(), "and it is locked");
     sealed.unlock("words", 600).await.unwrap();
     send(&sealed, SOME).await.unwrap();
     drop(sealed);
@@ -111,10 +110,10 @@ async fn locking_during_a_refresh_does_not_abort_it() {
 async fn old_share_is_dropped_from_memory_after_a_refresh() {
     let cluster = Cluster::with_wallet(3).await;
     let held = |node: &Node| node.manager.core().unwrap().state_by_name("w").unwrap();
-    let before: Vec<Weak<KeyShare>> =
-        cluster.nodes.iter().map(|node| Arc::downgrade(&held(node).share().unwrap())).collect();
+    let before = Vec::from_iter(cluster.nodes.iter().map(|node| held(node).secret().memory_probe()));
+    assert!(before.iter().all(|is_in_memory| is_in_memory()));
     cluster.nodes[0].wallet("w").refresh_shares().await.unwrap();
-    wait_for("all are forgotten", async || before.iter().all(|share| share.upgrade().is_none())).await;
+    wait_for("all are forgotten", async || before.iter().all(|is_in_memory| !is_in_memory())).await;
     cluster.shutdown().await;
 }
 

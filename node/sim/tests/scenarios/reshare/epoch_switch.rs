@@ -110,7 +110,7 @@ fn members(cluster: &Cluster) -> Result<Vec<usize>, Duration> {
                 members.push(index);
             }
             Some(_) => took_no_part = true,
-            None => took_no_part |= share_state.is_some_and(|share_state| !share_state.later().is_out()),
+            None => took_no_part |= share_state.is_some_and(|share_state| !share_state.is_out()),
         }
     }
     if took_no_part { Err(TIMEOUT + EPOCH_COMPARISON_INTERVAL) } else { Ok(members) }

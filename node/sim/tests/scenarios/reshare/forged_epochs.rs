@@ -11,11 +11,11 @@ use keyless_cosigner::EpochState;
 use keyless_cosigner::env::Chain;
 use keyless_cosigner::error::Absence;
 use keyless_cosigner::protocol::address_lease;
-use keyless_cosigner::wire::refusal::peer_name;
 use keyless_cosigner::wire::{self, Blob, Frame, Message, PROTOCOL_VERSION, Status, WalletStatus};
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_p2p::cosigners::{DownReason, Event, public_key_of};
 use keyless_rpc::wallet::backend::Wallets;
+use keyless_signer::wire::refusal::peer_name;
 use keyless_sim::assert_missing;
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, send, until};
@@ -153,7 +153,7 @@ async fn forged_epoch_does_not_block_refresh_or_payments() {
         .await;
     // Both honest members check the claim every three seconds.
     until("both have seen its certificate", || asked.load(Ordering::Relaxed) >= 4).await;
-    assert!((0..2).all(|index| !share_state(&cluster, index).later().is_out()));
+    assert!((0..2).all(|index| !share_state(&cluster, index).is_out()));
     let done = cluster.nodes[0].wallet("w").refresh_shares().await.unwrap();
     assert_eq!((done.epoch, done.absent), (1, vec![peer_name(&liar)]));
     until("the other one follows", || share_state(&cluster, 1).epoch() == Epoch(1)).await;

@@ -1,5 +1,6 @@
 //! Key import: consent, and that every later epoch, restart and backup has the imported keys.
 
+use keyless_sim::theft::ShareOnDisk;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,12 +13,12 @@ use keyless_cosigner::error::{Absence, Missing, Obstacle};
 use keyless_cosigner::protocol::key_import;
 use keyless_cosigner::protocol::signing::coordinator::{self, Terms};
 use keyless_cosigner::wire::imports::ProposedImports;
-use keyless_cosigner::wire::refusal::Refusal;
-use keyless_cosigner::wire::script_input::{ScriptInput, SpendPath};
 use keyless_cosigner::wire::{Blob, Message, Proposal, ReshareKind, Subject};
 use keyless_cosigner::{MembershipConfig, QuorumError};
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_rpc::wallet::backend::Wallets;
+use keyless_signer::wire::refusal::Refusal;
+use keyless_signer::wire::script_input::{ScriptInput, SpendPath};
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, until};
 use keyless_sim::{assert_missing, links, runtime};
@@ -73,7 +74,7 @@ pub async fn import(cluster: &Cluster, index: usize, keys: &[u16]) -> Result<(),
 
 /// Whether a node is unlocked and has a share of exactly these keys, with their records in this order.
 fn holds(cluster: &Cluster, index: usize, keys: &[u16]) -> bool {
-    let share = cluster.nodes[index].manager.core().unwrap().state_by_name("w").and_then(|state| state.share());
+    let share = cluster.nodes[index].manager.core().unwrap().state_by_name("w").and_then(|state| state.stolen_share());
     share.is_some_and(|share| {
         let imported = share.imported();
         imported.keys().len() == keys.len()
@@ -168,7 +169,7 @@ async fn an_encrypted_wallet_keeps_its_passphrase_and_shows_its_imported_keys_wh
     cluster.nodes[0].wallet("w").unlock("words", 600).await.unwrap();
     import(&cluster, 0, &[1]).await.unwrap();
     restart(&mut cluster, 0).await;
-    assert!(share_state(&cluster, 0).share().is_none());
+    assert!(share_state(&cluster, 0).is_locked());
     assert_eq!(share_state(&cluster, 0).imported(), share_state(&cluster, 1).imported());
     cluster.nodes[0].wallet("w").unlock("words", 600).await.unwrap();
     assert!(holds(&cluster, 0, &[1]));

@@ -153,7 +153,7 @@ async fn replaced_member_of_2_of_2_is_not_warned_that_its_share_is_needed() {
     });
     let next = [0, 3].map(|index| name(&cluster, index));
     wait_for("the place is handed on", async || first.reshare(2, &next).await.is_ok()).await;
-    let is_out = async || leaver.manager.core().unwrap().state_by_name("w").unwrap().later().is_out();
+    let is_out = async || leaver.manager.core().unwrap().state_by_name("w").unwrap().is_out();
     wait_for("it knows that the others go on", is_out).await;
     let (_, warnings) = leaver.manager.delete_share("w", true).await.unwrap();
     assert_eq!(warnings, [""; 0]);

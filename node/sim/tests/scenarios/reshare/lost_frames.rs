@@ -6,10 +6,10 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use keyless_cosigner::wire::Message;
-use keyless_cosigner::wire::refusal::Refusal;
 use keyless_p2p::cosigners::PeerId;
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_rpc::wallet::backend::Wallets;
+use keyless_signer::wire::refusal::Refusal;
 use keyless_sim::cluster::{Cluster, until, wait_for};
 use tokio::time::Instant;
 

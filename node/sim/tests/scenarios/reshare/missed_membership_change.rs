@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use keyless_cosigner::MembershipConfig;
 use keyless_cosigner::env::{Disk, open_when_free};
-use keyless_cosigner::share::enforcer::PolicyEnforcer;
 use keyless_cosigner::wire::Message;
-use keyless_cosigner::wire::refusal::peer_name;
 use keyless_p2p::cosigners::PeerId;
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_rpc::wallet::backend::Wallets;
+use keyless_signer::policy::enforcer::PolicyEnforcer;
+use keyless_signer::wire::refusal::peer_name;
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, Node, until};
 use tss_wallet::store::LET_GO;

@@ -1,6 +1,7 @@
 //! What binds a node before it holds a share of a wallet: its operator's approval, and the epoch certificates it has
 //! signed.
 
+use keyless_sim::theft::ShareOnDisk;
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
@@ -8,11 +9,11 @@ use std::sync::Arc;
 use bitcoin::{Amount, Network};
 use keyless_cosigner::MembershipConfig;
 use keyless_cosigner::error::Absence;
-use keyless_cosigner::wire::refusal::{Refusal, peer_name};
 use keyless_cosigner::wire::{Blob, Message, PROTOCOL_VERSION, Proposal, ReshareKind};
 use keyless_p2p::cosigners::PeerId;
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_rpc::wallet::backend::{CreateWallet, QuorumSpec, Wallets};
+use keyless_signer::wire::refusal::{Refusal, peer_name};
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, send, wait_for};
 use keyless_sim::errors::reports;
@@ -171,7 +172,7 @@ async fn new_member_refuses_reshare_that_conflicts_with_its_pending_epoch() {
         session: SessionId([5; 32]),
         context: [0; 32],
     };
-    let dealers = [&one, &two].map(|raw| (raw.identity.clone(), raw.share_state.share()));
+    let dealers = [&one, &two].map(|raw| (raw.identity.clone(), raw.share_state.stolen_share()));
     let receivers = strangers.iter().chain([&newcomer]).map(|identity| (identity.clone(), None));
     let share = deal(&params, dealers.into_iter().chain(receivers).collect()).remove(&newcomer.member_id()).unwrap();
     {

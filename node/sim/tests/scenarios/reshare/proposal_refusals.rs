@@ -1,5 +1,6 @@
 //! Triggers every refusal that a member can give to a reshare, refresh or repair proposal.
 
+use keyless_sim::theft::ShareOnDisk;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,13 +8,13 @@ use std::time::Duration;
 use bitcoin::hashes::Hash;
 use bitcoin::{Amount, Network};
 use keyless_cosigner::protocol::rollback;
-use keyless_cosigner::share::approvals::MAX_OPEN_PER_ASKER;
-use keyless_cosigner::wire::refusal::{Refusal, peer_name};
 use keyless_cosigner::wire::{
     Blob, LeaseRange, Message, Outcome, PROTOCOL_VERSION, Proposal, ReshareKind, SessionHeader,
 };
 use keyless_cosigner::{MembershipConfig, QuorumError};
 use keyless_rpc::wallet::backend::{CreateWallet, PendingApproval, QuorumSpec, Wallets};
+use keyless_signer::policy::approvals::MAX_OPEN_PER_ASKER;
+use keyless_signer::wire::refusal::{Refusal, peer_name};
 use keyless_sim::assert_cause;
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, send};
@@ -479,8 +480,8 @@ async fn member_refuses_to_deal_while_its_pending_epoch_may_be_active_elsewhere(
         context: [0; 32],
     };
     let members = vec![
-        (one.identities[0].clone(), share_state.share()),
-        (one.asker.raw.identity.clone(), one.asker.raw.share_state.share()),
+        (one.identities[0].clone(), share_state.stolen_share()),
+        (one.asker.raw.identity.clone(), one.asker.raw.share_state.stolen_share()),
         (new[0].clone(), None),
         (new[1].clone(), None),
     ];

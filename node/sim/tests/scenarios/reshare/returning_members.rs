@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use bitcoin::Amount;
 use keyless_cosigner::error::Absence;
-use keyless_cosigner::wire::refusal::Refusal;
 use keyless_p2p::cosigners::PeerId;
 use keyless_rpc::wallet::backend::Wallets;
+use keyless_signer::wire::refusal::Refusal;
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, fund, send, until, wait_for};
 use keyless_sim::stored_quorum::copy;

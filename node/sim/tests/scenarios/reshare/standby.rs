@@ -3,9 +3,9 @@
 use bitcoin::Amount;
 use keyless_cosigner::error::Absence;
 use keyless_cosigner::wire::Message;
-use keyless_cosigner::wire::refusal::Refusal;
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_rpc::wallet::backend::Wallets;
+use keyless_signer::wire::refusal::Refusal;
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, fund, send, until};
 use keyless_sim::rpc::Client;

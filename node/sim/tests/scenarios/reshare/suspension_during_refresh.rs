@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use keyless_cosigner::wire::refusal::Refusal;
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_rpc::error::RpcError;
 use keyless_rpc::wallet::backend::Redealt;
+use keyless_signer::wire::refusal::Refusal;
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, until};
 use keyless_sim::errors::reports;

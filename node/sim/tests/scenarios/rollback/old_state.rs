@@ -4,7 +4,7 @@ use std::path::Path;
 
 use bitcoin::Network;
 use bitcoin::hex::FromHex;
-use keyless_cosigner::schema::approval::Answer;
+use keyless_signer::schema::approval::Answer;
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, until, wait_for};
 use keyless_sim::stored_quorum::copy;

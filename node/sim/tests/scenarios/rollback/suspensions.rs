@@ -1,8 +1,8 @@
 //! A member that has lost part of its disk gets its suspensions back from the other members, and never a resumption.
 
 use bitcoin::Amount;
-use keyless_cosigner::wire::refusal::Refusal;
 use keyless_rpc::wallet::backend::Wallets;
+use keyless_signer::wire::refusal::Refusal;
 use keyless_sim::cluster::{Cluster, send};
 use keyless_sim::has_cause;
 use keyless_sim::stored_quorum::copy;

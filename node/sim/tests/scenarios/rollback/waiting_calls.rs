@@ -2,9 +2,9 @@
 
 use bitcoin::{Amount, ScriptBuf, Txid};
 use keyless_cosigner::timeouts::REPAIR_WAIT;
-use keyless_cosigner::wire::refusal::Refusal;
 use keyless_rpc::RpcError;
 use keyless_rpc::wallet::backend::SendNote;
+use keyless_signer::wire::refusal::Refusal;
 use keyless_sim::assert_cause;
 use keyless_sim::cluster::{Cluster, fund, payment, send, wait_for};
 use keyless_sim::stored_quorum::copy;

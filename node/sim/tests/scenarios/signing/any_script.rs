@@ -5,11 +5,14 @@ use bitcoin::{OutPoint, Psbt, PublicKey};
 use keyless_cosigner::QuorumError;
 use keyless_cosigner::error::{Absence, Missing};
 use keyless_cosigner::protocol::signing::coordinator::{self, Terms};
-use keyless_cosigner::validate::{facts, request::check};
 use keyless_cosigner::wire::Subject;
-use keyless_cosigner::wire::refusal::Refusal;
+use keyless_signer::validate::checked::Checked;
+use keyless_signer::validate::facts;
+use keyless_signer::validate::request::check;
+use keyless_signer::wire::refusal::Refusal;
 use keyless_sim::cluster::Cluster;
 use keyless_sim::links;
+use keyless_sim::theft::ShareOnDisk;
 use tss_wallet::Signature;
 use tss_wallet::keys::KeyRef;
 use tss_wallet::policy::Action;
@@ -51,8 +54,8 @@ pub fn spend(
 pub async fn sign(cluster: &Cluster, subject: &Subject) -> Result<Vec<Signature>, QuorumError> {
     let (core, state) = (cluster.nodes[0].manager.core().unwrap(), share_state(cluster, 0));
     let signatures = coordinator::sign(core.signing(), &state, subject, Terms::default()).await?;
-    let checked = check(facts::own(core.chain().as_ref(), &state, &[]), subject, None).unwrap();
-    verify(&state.share().unwrap(), &checked.items, &signatures).unwrap();
+    let checked = Checked::new(core.chain().as_ref(), &state, state.member(), subject, None).unwrap();
+    verify(&state.stolen_share().unwrap(), &checked.items, &signatures).unwrap();
     Ok(signatures)
 }
 

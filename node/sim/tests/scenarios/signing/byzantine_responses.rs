@@ -1,5 +1,6 @@
 //! Byzantine responses to signing requests: false claims about coins or other signers do not block a payment.
 
+use keyless_sim::theft::ShareOnDisk;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -12,11 +13,11 @@ use bitcoin::{Amount, OutPoint, Psbt, ScriptBuf};
 use keyless_cosigner::QuorumError;
 use keyless_cosigner::env::Chain;
 use keyless_cosigner::share::blame::accusations;
-use keyless_cosigner::wire::refusal::Refusal;
 use keyless_cosigner::wire::{self, Blob, Frame, InputKey, Message, SessionHeader, SignRequest, Subject};
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_p2p::cosigners::{Event, PeerId, public_key_of};
 use keyless_rpc::wallet::backend::{BumpRequest, FeeChoice, FeeRate};
+use keyless_signer::wire::refusal::Refusal;
 use keyless_sim::assert_cause;
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, fund, send, until};
@@ -201,9 +202,13 @@ fn signature(
         items: inputs.iter().map(&mut item).collect(),
         banned: Default::default(),
     };
-    let (machine, out) =
-        SigningSession::start_in(request.mode, raw.share_state.share().unwrap(), &(&params).into(), &rand::random())
-            .unwrap();
+    let (machine, out) = SigningSession::start_in(
+        request.mode,
+        raw.share_state.stolen_share().unwrap(),
+        &(&params).into(),
+        &rand::random(),
+    )
+    .unwrap();
     (machine, out, psbt.unsigned_tx.input.iter().map(|input| input.previous_output).collect())
 }
 

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use bitcoin::Amount;
 use keyless_cosigner::env::{Disk, open_when_free};
-use keyless_cosigner::wire::refusal::Refusal;
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_rpc::wallet::backend::{CreateWallet, Wallets};
+use keyless_signer::wire::refusal::Refusal;
 use keyless_sim::assert_cause;
 use keyless_sim::cluster::{Cluster, Node, fund, send};
 use keyless_sim::errors::is_missing;

@@ -8,13 +8,13 @@ use bitcoin::hashes::Hash;
 use bitcoin::psbt::raw;
 use bitcoin::{Amount, OutPoint, Psbt, ScriptBuf, TxOut, Txid, Witness};
 use keyless_cosigner::env::Chain;
-use keyless_cosigner::wire::idempotency::PaymentClaim;
-use keyless_cosigner::wire::refusal::Refusal;
 use keyless_cosigner::wire::{
     Blob, CoinChoice, InputKey, LeaseRange, Message, OutputKey, SessionHeader, SignRequest, SignerNonces, Subject,
 };
 use keyless_cosigner::{Cosigner, EpochState};
 use keyless_rpc::wallet::backend::{WalletHandle, Wallets};
+use keyless_signer::wire::idempotency::PaymentClaim;
+use keyless_signer::wire::refusal::Refusal;
 use keyless_sim::assert_cause;
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, fund, until};
@@ -302,7 +302,7 @@ async fn reservations_suspensions_bans_and_share_state_block_requests() {
     drop(taken);
     asker.accepted(|request| request.coins = CoinChoice::Wallet).await;
     // The node refuses every request while either the requester or the node itself is suspended.
-    let peer = keyless_cosigner::wire::refusal::peer_name(&me);
+    let peer = keyless_signer::wire::refusal::peer_name(&me);
     let own = asker.cluster.nodes[0].options.identity.peer_id().to_string();
     for suspended in [&peer, &own] {
         asker.wallet().suspend(suspended, Some("a test")).await.unwrap();

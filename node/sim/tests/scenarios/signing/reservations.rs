@@ -1,6 +1,7 @@
 //! What a member reserves for a request during signing, and what stays reserved once it has released its partial
 //! signature.
 
+use keyless_sim::theft::ShareOnDisk;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,9 +11,9 @@ use bitcoin::{Amount, Psbt, TxIn};
 use keyless_cosigner::EpochState;
 use keyless_cosigner::env::Chain;
 use keyless_cosigner::protocol::rollback;
-use keyless_cosigner::wire::refusal::{Refusal, peer_name};
 use keyless_cosigner::wire::{Blob, CoinChoice, Message, SessionHeader, SignRequest, Subject};
 use keyless_rpc::wallet::backend::UnspentFilter;
+use keyless_signer::wire::refusal::{Refusal, peer_name};
 use keyless_sim::cluster::{send, until, wait_for};
 use tokio::time::Instant;
 use tss_wallet::policy::{Action, Policy};
@@ -245,7 +246,7 @@ fn begun(asker: &Requester, header: &SessionHeader, text: &str) -> (PartyIndex, 
     let message = bitcoin::sign_message::signed_msg_hash(text).to_byte_array();
     let items = vec![SignItem { key: asker.key, message }];
     let params = SignParams { session: header.session, signers, items, banned: Default::default() };
-    let share = asker.raw.share_state.share().unwrap();
+    let share = asker.raw.share_state.stolen_share().unwrap();
     let (machine, out) = SigningSession::start_in(EcdsaMode::V2, share, &(&params).into(), &rand::random()).unwrap();
     (party, machine, out)
 }

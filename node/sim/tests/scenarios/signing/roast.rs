@@ -1,16 +1,17 @@
 //! Which signers a Taproot (ROAST) coordinator picks when an attempt stalls, and what it does when no session slot is
 //! free for another attempt.
 
+use keyless_sim::theft::ShareOnDisk;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use keyless_cosigner::session::table::MAX_SESSIONS_PER_PEER;
-use keyless_cosigner::wire::refusal::Refusal;
 use keyless_cosigner::wire::{Blob, Message};
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_p2p::cosigners::{PeerId, peer_id_of};
+use keyless_signer::wire::refusal::Refusal;
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, until};
 use keyless_wallet::WalletOptions;
@@ -105,7 +106,7 @@ async fn attempt_waits_for_free_session_slot_instead_of_failing() {
 
 /// Returns a closure that issues `count` fresh nonce commitments on each call, for a test-controlled member.
 fn nonce_issuer(raw: &ScriptedMember, count: usize) -> Box<dyn FnMut() -> Message + Send> {
-    let (share, mut pool) = (raw.share_state.share().unwrap(), NoncePool::default());
+    let (share, mut pool) = (raw.share_state.stolen_share().unwrap(), NoncePool::default());
     Box::new(move || Message::Nonces(Blob(Commitment::concat(&pool.issue(&share, count, &rand::random())))))
 }
 

@@ -1,6 +1,7 @@
 //! One-round Taproot signing: message counts, the lifetime of pre-shared nonces, and which members the coordinator
 //! waits for.
 
+use keyless_sim::theft::ShareOnDisk;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -11,18 +12,17 @@ use bitcoin::{Amount, OutPoint, Psbt, TapSighashType, TxOut};
 use keyless_cosigner::EpochState;
 use keyless_cosigner::env::Chain;
 use keyless_cosigner::share::blame::accusations;
-use keyless_cosigner::wire::refusal::Refusal;
 use keyless_cosigner::wire::{
     self, Blob, CoinChoice, Frame, InputKey, Message, SessionHeader, SignRequest, SignerNonces, Subject,
 };
 use keyless_p2p::cosigners::Event;
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_rpc::wallet::backend::{PsbtOptions, WalletHandle, Wallets};
+use keyless_signer::wire::refusal::Refusal;
 use keyless_sim::cluster::{Cluster, WAIT_TIMEOUT, until};
 use tokio::time::Instant;
-use tss_wallet::sign::EcdsaMode;
 use tss_wallet::sign::nonces::POOL_TARGET;
-use tss_wallet::sign::{Commitment, NoncePool, Roast, Started};
+use tss_wallet::sign::{Commitment, EcdsaMode, NoncePool, Roast, Started};
 use tss_wallet::wallet::keychain::{AddressType, Branch, ChainId, KeyId};
 use tss_wallet::{MemberId, SessionId, SignItem, Signature};
 
@@ -231,7 +231,7 @@ async fn multi_chunk_signing_completes_if_share_is_locked_midway() {
     });
     let value = Amount::from_int_btc(50) * MULTI_CHUNK_INPUTS as u64 - Amount::from_sat(10_000);
     sign(&wallet, spend_all(&coins, value)).await.unwrap();
-    assert!(own.share().is_none());
+    assert!(own.is_locked());
     until("the others are told of the whole transaction", || told.load(Ordering::Relaxed)).await;
     let error = sign(&wallet, spend(coins[0])).await.unwrap_err();
     assert!(error.contains("walletpassphrase"), "{error}");
@@ -273,7 +273,7 @@ impl ByzantineCoordinator {
     }
 
     fn begin(&self, psbt: &Psbt, nonces: Vec<Commitment>) -> (Roast, SessionId, Started) {
-        let mut roast = Roast::new(self.raw.share_state.share().unwrap(), self.items(psbt)).unwrap();
+        let mut roast = Roast::new(self.raw.share_state.stolen_share().unwrap(), self.items(psbt)).unwrap();
         let victim = self.raw.share_state.index_of(&self.victim).unwrap();
         assert!(roast.offer(victim, nonces).unwrap());
         let session = self.raw.fresh();
@@ -419,7 +419,7 @@ async fn withheld_partial_signature_delays_briefly_and_malformed_one_is_blamed()
             };
             match message {
                 Message::AskNonces { count, .. } => {
-                    let share = raw.share_state.share().unwrap();
+                    let share = raw.share_state.stolen_share().unwrap();
                     let told = pool.issue(&share, usize::from(count), &rand::random());
                     raw.send(coordinator, &header, &Message::Nonces(Blob(Commitment::concat(&told))));
                 }

@@ -8,11 +8,11 @@ use bitcoin::hashes::Hash;
 use bitcoin::{Amount, Network, ScriptBuf, Transaction, Txid};
 use keyless_cosigner::env::Chain;
 use keyless_cosigner::wire::Message;
-use keyless_cosigner::wire::refusal::Refusal;
 use keyless_p2p::cosigners::memory::{Fate, Hub};
 use keyless_rpc::wallet::backend::{
     BumpRequest, CreateWallet, FeeChoice, FeeRate, Replacement, RestoreWallet, SendNote, WalletHandle, Wallets,
 };
+use keyless_signer::wire::refusal::Refusal;
 use keyless_sim::assert_cause;
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, Node, WAIT_TIMEOUT, fund, payment, send, until};

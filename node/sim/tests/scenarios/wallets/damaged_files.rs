@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use keyless_cosigner::wire::refusal::Refusal;
 use keyless_rpc::wallet::backend::{Wallets, WarningKind};
+use keyless_signer::wire::refusal::Refusal;
 use keyless_sim::assert_cause;
 use keyless_sim::cluster::{Cluster, Node, until};
 use keyless_sim::stored_quorum::copy;

@@ -9,13 +9,12 @@ use std::time::Duration;
 
 use bitcoin::Amount;
 use futures::FutureExt;
-use keyless_cosigner::Cosigner;
-use keyless_cosigner::Host;
 use keyless_cosigner::wire::Message;
-use keyless_cosigner::wire::refusal::Refusal;
+use keyless_cosigner::{Cosigner, Host};
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_rpc::error::RpcError;
 use keyless_rpc::wallet::backend::{CreateWallet, RestoreWallet, Wallets};
+use keyless_signer::wire::refusal::Refusal;
 use keyless_sim::assert_cause;
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, Node, send, until, wait_for};

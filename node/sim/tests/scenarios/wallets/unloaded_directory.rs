@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 
 use bitcoin::{Amount, Network};
 use keyless_cosigner::timeouts::MAINTENANCE_INTERVAL;
-use keyless_cosigner::wire::refusal::Refusal;
 use keyless_rpc::error::RpcError;
 use keyless_rpc::wallet::backend::{Loaded, RestoreWallet, Wallets};
+use keyless_signer::wire::refusal::Refusal;
 use keyless_sim::assert_cause;
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, Node, fund, send, until, wait_for};

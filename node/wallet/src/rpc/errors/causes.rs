@@ -1,8 +1,8 @@
 //! The typed cause of each wallet error.
 
 use keyless_cosigner::QuorumError;
-use keyless_cosigner::error::facts::FactError;
 use keyless_rpc::error::{Cause, CoreCause, Reason};
+use keyless_signer::error::facts::FactError;
 
 use super::quorum_causes::{self, may_still_be_paid, of_ending, with_members};
 use super::{

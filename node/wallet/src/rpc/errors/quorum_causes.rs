@@ -1,11 +1,11 @@
 //! The reasons of a quorum's failures, and of each missing member.
 
 use keyless_cosigner::error::{Absence, Missing, Obstacle};
-use keyless_cosigner::wire::course::Ending;
-use keyless_cosigner::wire::refusal::Refusal;
 use keyless_cosigner::{QuorumError, peer_name};
 use keyless_rpc::error::{Cause, Reason};
 use keyless_rpc::json::Value;
+use keyless_signer::wire::course::Ending;
+use keyless_signer::wire::refusal::Refusal;
 use tss_wallet::policy::Denial;
 
 /// A member's reasons that become the whole error's, because waiting does not end them. The first that applies wins.

@@ -4,20 +4,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use keyless_signer::gate;
+use keyless_signer::wire::approval::SignedApproval;
+use keyless_signer::wire::refusal::Refusal;
 use tss_wallet::MemberId;
 
 use crate::env::Instant;
 use crate::error::{Absence, Missing, QuorumError};
 use crate::protocol::signing::coordinator::Request;
 use crate::protocol::signing::endings::is_out;
-use crate::protocol::signing::{approver, gate};
 use crate::session::channel::Session;
 use crate::session::gather::{Gather, Reply};
 use crate::session::table::SessionStep;
 use crate::timeouts::SIGNING_SILENCE;
 use crate::wire::Message;
-use crate::wire::approval::{Referral, SignedApproval};
-use crate::wire::refusal::Refusal;
+use crate::wire::referral::Referral;
 use crate::wire::version::Feature;
 
 type Replies = BTreeMap<MemberId, Result<SignedApproval, Missing>>;
@@ -87,7 +88,8 @@ impl Request<'_> {
         let (mut replies, mut asked) = (Replies::new(), Vec::new());
         for &member in members {
             let reply = if member == cx.me() {
-                let own = approver::approve(cx.signer(), share_state, &self.asking(None), &self.checked);
+                let own =
+                    gate::approve(&cx.signer(), share_state, cx.peers.identity(), &self.asking(None), &self.checked);
                 own.map_err(|refusal| Missing::refused(member, &refusal))
             } else if let Some(why) = share_state.exclusion(&member) {
                 Err(Missing { member, why })

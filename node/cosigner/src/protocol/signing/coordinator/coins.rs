@@ -4,19 +4,19 @@
 //! has not released its partial signature, since nobody can complete the transaction without it.
 
 use bitcoin::OutPoint;
+use keyless_signer::gate::{self, Permit};
+use keyless_signer::validate::facts;
+use keyless_signer::validate::mempool::is_about_coins;
+use keyless_signer::wire::refusal::Refusal;
 use tss_wallet::MemberId;
 
 use crate::env::{Instant, sleep};
 use crate::error::{Absence, QuorumError};
-use crate::protocol::signing::authorize::{self, Allowed};
 use crate::protocol::signing::collision;
 use crate::protocol::signing::coordinator::Request;
 use crate::protocol::signing::coordinator::selection::Selection;
 use crate::timeouts::{PROMPT_REFUSAL, SPENT_COIN_POLL};
-use crate::validate::facts;
-use crate::validate::mempool::is_about_coins;
 use crate::wire::CoinChoice;
-use crate::wire::refusal::Refusal;
 
 impl Request<'_> {
     /// Reserves the coins at this member, if the wallet selected them and they are not reserved.
@@ -79,7 +79,7 @@ impl Request<'_> {
     }
 
     /// This member's own decision, unless a coin is spent before its operator has answered.
-    pub(super) async fn own_decision_unless_spent(&self) -> Result<Allowed, QuorumError> {
+    pub(super) async fn own_decision_unless_spent(&self) -> Result<Permit, QuorumError> {
         let spent = async {
             loop {
                 sleep(SPENT_COIN_POLL).await;
@@ -99,9 +99,8 @@ impl Request<'_> {
         decided
     }
 
-    /// The last checks before this member's partial signature is used. A rival payment that was signed meanwhile is not
-    /// replaced.
-    pub(super) async fn release(&self, allowed: &Allowed) -> Result<(), QuorumError> {
+    /// Stops this member's partial signature if the request has ended, or a rival payment was signed meanwhile.
+    pub(super) fn check_still_wanted(&self) -> Result<(), QuorumError> {
         if let Some(coin) = self.spent_coin() {
             return Err(QuorumError::CoinTaken(coin));
         }
@@ -110,10 +109,11 @@ impl Request<'_> {
             collision::release(self.share_state, self.cx.me(), &self.checked)
                 .map_err(|refusal| self.own_refusal(refusal))?;
         }
-        self.tracker.check_open()?;
-        authorize::release(self.cx.signer(), self.share_state, allowed, &self.checked)
-            .await
-            .map_err(QuorumError::OwnRefusal)?;
+        self.tracker.check_open()
+    }
+
+    /// Notes that the signer has released its partial signature. Fails if the request has ended first: nothing may be sent then.
+    pub(super) fn note_released(&self) -> Result<(), QuorumError> {
         if self.is_last_chunk { self.tracker.release() } else { Ok(()) }
     }
 
@@ -155,7 +155,7 @@ impl Request<'_> {
         if self.terms.coins != CoinChoice::Wallet || self.terms.last_draw {
             return Ok(());
         }
-        collision::note_ruled_out(self.cx.signer(), self.share_state, &self.checked);
+        gate::note_ruled_out(&self.cx.signer(), self.share_state, &self.checked);
         let facts = facts::facts(self.cx.chain, self.cx.me(), &self.checked);
         self.share_state.enforcer().signed_for_others(&facts).map_or(Ok(()), |coin| Err(QuorumError::CoinTaken(coin)))
     }

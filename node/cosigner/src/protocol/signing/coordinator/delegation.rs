@@ -4,17 +4,18 @@
 use std::collections::BTreeSet;
 
 use bitcoin::secp256k1::{ecdsa, schnorr};
-use tss_wallet::sign::any_key::verify;
-use tss_wallet::{KeyShare, MemberId, Signature};
+use keyless_signer::machine::Verifier;
+use keyless_signer::validate::summary::entry;
+use keyless_signer::wire::approval::Provenance;
+use keyless_signer::wire::refusal::Refusal;
+use tss_wallet::{MemberId, Signature};
 
 use crate::error::{Absence, Missing, MissingList, QuorumError};
 use crate::protocol::signing::coordinator::Request;
 use crate::session::gather::{Gather, Reply};
 use crate::session::table::SessionStep;
 use crate::timeouts::APPROVAL_POLL;
-use crate::validate::summary::entry;
-use crate::wire::approval::{Delegated, Provenance};
-use crate::wire::refusal::Refusal;
+use crate::wire::referral::Delegated;
 use crate::wire::{Blob, Message};
 
 /// Whether a request is signed without the member on which it was made.
@@ -56,7 +57,7 @@ impl Request<'_> {
 
     /// Asks one approver after another to coordinate.
     async fn hand_over(&self, mut missing: Vec<Missing>) -> Result<Vec<Signature>, QuorumError> {
-        let share = self.share()?;
+        let verifier = self.unlocked.verifier(self.share_state).map_err(|_| QuorumError::Locked)?;
         let approvers: Vec<MemberId> = self.approvals.borrow().iter().map(|approval| approval.member).collect();
         for member in approvers.into_iter().filter(|member| self.cx.peers.is_online(member)) {
             let channel = self.open_channel(vec![member]).await?;
@@ -69,7 +70,7 @@ impl Request<'_> {
                 Gather::send(&channel, &Message::Delegate(Box::new(self.referral()))).showing(SessionStep::Signing);
             let is_answer = |message: &Message| matches!(message, Message::Delegated(_) | Message::Refuse(_));
             missing.push(match gather.next(deadline, is_answer).await? {
-                Some(Reply::Answer(_, message)) => match self.signatures_in(*message, member, &share) {
+                Some(Reply::Answer(_, message)) => match self.signatures_in(*message, member, &verifier) {
                     Ok(signatures) => return Ok(signatures),
                     Err(why) => Missing { member, why },
                 },
@@ -83,11 +84,11 @@ impl Request<'_> {
         Err(self.too_few_others(0, missing))
     }
 
-    fn signatures_in(&self, reply: Message, member: MemberId, share: &KeyShare) -> Result<Vec<Signature>, Absence> {
+    fn signatures_in(&self, reply: Message, member: MemberId, verifier: &Verifier) -> Result<Vec<Signature>, Absence> {
         match reply {
             Message::Delegated(Delegated::Signed(encoded)) => {
                 let signatures: Vec<Signature> = encoded.iter().filter_map(decode).collect();
-                let verified = verify(share, &self.checked.items, &signatures);
+                let verified = verifier.verify(&self.checked.items, &signatures);
                 verified.map(|()| signatures).map_err(Absence::InvalidMessage)
             }
             Message::Delegated(Delegated::Failed { reason, is_final }) => {

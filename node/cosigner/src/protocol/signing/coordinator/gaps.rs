@@ -8,6 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::future::pending;
 
 use keyless_p2p::cosigners::peer_id_of;
+use keyless_signer::validate::mempool::{is_about_coins, may_need_a_block, unconfirmed_ancestors};
+use keyless_signer::wire::refusal::Refusal;
 use tokio::sync::SemaphorePermit;
 use tss_wallet::MemberId;
 
@@ -20,8 +22,6 @@ use crate::protocol::signing::coordinator::selection::{Fault, Selection};
 use crate::protocol::{gossip, repair_wait};
 use crate::session::table::Inbound;
 use crate::timeouts::{CATCH_UP_BACKOFF, CATCH_UP_GRACE, CATCH_UP_POLL, MAX_SIGNING_SESSION, gap_within};
-use crate::validate::mempool::{is_about_coins, may_need_a_block, unconfirmed_ancestors};
-use crate::wire::refusal::Refusal;
 
 /// How often one request asks members again that may have caught up. The pause doubles each time.
 const MAX_RETRIES: u32 = 5;

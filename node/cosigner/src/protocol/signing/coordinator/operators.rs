@@ -7,30 +7,30 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use keyless_signer::gate::{self, Permit};
+use keyless_signer::records::record;
+use keyless_signer::validate::summary::entry;
+use keyless_signer::wire::course::Ending;
+use keyless_signer::wire::refusal::Refusal;
 use tss_wallet::policy::Denial;
 use tss_wallet::{MemberId, SessionId};
 
 use crate::env::{Instant, sleep};
 use crate::error::{Absence, Missing, MissingList, QuorumError};
-use crate::protocol::requests::{self, record};
-use crate::protocol::signing::authorize::{self, Allowed};
+use crate::protocol::requests;
 use crate::protocol::signing::coordinator::selection::{Fault, Selection};
 use crate::protocol::signing::coordinator::{Caller, Request};
-use crate::protocol::signing::gate;
 use crate::session::channel::{Received, Session};
 use crate::session::table::SessionStep;
 use crate::timeouts::{APPROVAL_POLL, MIN_APPROVAL_POLL, OWN_APPROVAL_POLL};
-use crate::validate::summary::entry;
-use crate::wire::course::Ending;
-use crate::wire::refusal::Refusal;
 use crate::wire::{Message, SessionHeader};
 
 impl Request<'_> {
     /// Authorizes the request on this node, waiting for its operator if the policy requires approval.
-    pub(crate) async fn own_decision(&self) -> Result<Allowed, QuorumError> {
+    pub(crate) async fn own_decision(&self) -> Result<Permit, QuorumError> {
         loop {
-            match authorize::decide(self.cx.signer(), self.share_state, &self.asking(None), &self.checked).await {
-                Ok(allowed) => return Ok(allowed),
+            match gate::decide(&self.cx.signer(), self.share_state, &self.asking(None), &self.checked).await {
+                Ok(permit) => return Ok(permit),
                 Err(Refusal::AwaitsApproval(members)) if !members.contains(&self.cx.me()) => {
                     let collected = self.collect(&members.into_iter().collect()).await?;
                     if let Some(denial) = collected.denials().next() {
@@ -125,7 +125,7 @@ impl Request<'_> {
         missing: &MissingList,
     ) -> Result<(), QuorumError> {
         // Approval can take long, and a share that is locked in the meantime must not stay in memory.
-        self.opened.take();
+        self.unlocked.forget();
         // Of two payments that wait for one coin, the first to be approved is made.
         if !self.released.get() {
             self.coins.take();
@@ -157,9 +157,9 @@ impl Request<'_> {
     pub(super) fn check_standing(&self) -> Result<(), QuorumError> {
         self.tracker.check_open()?;
         let standing =
-            gate::check_standing(self.cx.signer(), self.share_state, &self.asking(None), &self.checked.request);
+            gate::check_standing(&self.cx.signer(), self.share_state, &self.asking(None), &self.checked.request);
         standing.map_err(|refusal| {
-            authorize::refused(self.share_state, entry(self.cx.chain, &self.asking(None), &self.checked), &refusal);
+            gate::log_refusal(self.share_state, entry(self.cx.chain, &self.asking(None), &self.checked), &refusal);
             QuorumError::OwnRefusal(refusal)
         })
     }

@@ -10,13 +10,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use tss_wallet::sign::{Commitment, Roast, Verdict};
+use keyless_signer::gate::AuditTrail;
+use keyless_signer::machine::{Coordination, MachineError, RoastCoordinator};
+use keyless_signer::wire::refusal::Refusal;
+use tss_wallet::sign::{Commitment, Verdict};
 use tss_wallet::{Epoch, MemberId, PartyIndex, SessionId, SignError, Signature};
 
-use crate::env::{Instant, entropy};
+use crate::env::Instant;
 use crate::error::{Absence, Missing, QuorumError};
-use crate::protocol::signing::attempt::{members_of, note_failure};
-use crate::protocol::signing::authorize::{self, Allowed};
+use crate::protocol::signing::attempt::note_failure;
+use crate::protocol::signing::authorize;
 use crate::protocol::signing::coordinator::Request;
 use crate::protocol::signing::coordinator::selection::{Fault, Selection};
 use crate::session::attempts::{Attempts, Received};
@@ -26,7 +29,6 @@ use crate::timeouts::{
     BUSY_BACKOFF, LINK_POLL, PER_ACTIVE_SESSION, ROAST_HEDGE, ROAST_HEDGE_PER_ITEM, SIGNING_SILENCE,
     SIGNING_SILENCE_PER_ITEM, Timeout,
 };
-use crate::wire::refusal::Refusal;
 use crate::wire::{Blob, Message, SessionHeader, SignRequest, SignerNonces};
 
 /// How often in one request a member may report that it does not know its own nonces (because it restarted, had too
@@ -45,8 +47,8 @@ struct Begun {
 
 struct Run<'a> {
     request: &'a Request<'a>,
-    allowed: &'a Allowed,
-    machine: Roast,
+    trail: &'a AuditTrail,
+    machine: RoastCoordinator<'a>,
     channels: Attempts<'a>,
     /// Stands still while data moves to or from a member that is waited for. All times below are on this clock.
     clock: LinkClock<'a>,
@@ -71,16 +73,18 @@ impl Request<'_> {
     pub(crate) async fn roast(
         &self,
         selection: &mut Selection,
-        allowed: &Allowed,
+        coordination: &Coordination<'_>,
     ) -> Result<Vec<Signature>, QuorumError> {
-        let internal = |error: SignError| QuorumError::Internal(error.to_string());
-        let machine = Roast::for_any_key(self.share()?, self.checked.items.clone()).map_err(internal)?;
+        let machine = coordination.roast().map_err(|error| match error {
+            MachineError::Protocol(error) => QuorumError::Internal(error.to_string()),
+            MachineError::Refused(_) | MachineError::Vetoed(_) => QuorumError::Locked,
+        })?;
         let home = self.cx.peers.fresh_session();
         let inbox = self.cx.sessions.open_own(self.info(home), self.time).await?;
         let channels = Attempts::new(self.cx.peers, self.share_state.public(), home, inbox);
         let mut run = Run {
             request: self,
-            allowed,
+            trail: coordination.audit(),
             machine,
             channels,
             clock: LinkClock::new(self.cx.peers),
@@ -216,7 +220,7 @@ impl Run<'_> {
     }
 
     fn members(&self, parties: &[PartyIndex]) -> Vec<MemberId> {
-        members_of(self.request.share_state, parties)
+        self.request.share_state.members_of(parties)
     }
 
     /// Sets aside members that have been silent for too long. They are asked again when no other member is left.
@@ -332,7 +336,7 @@ impl Run<'_> {
             return Ok(());
         }
         let preferred: Vec<PartyIndex> = order.iter().filter_map(|member| share_state.index_of(member)).collect();
-        let Some(started) = self.machine.start(session, &preferred, &entropy::bytes()) else { return Ok(()) };
+        let Some(started) = self.machine.start(session, &preferred) else { return Ok(()) };
         self.used = true;
         let nonces = started.commitments.iter().map(|(party, list)| SignerNonces {
             commitments: Blob(Commitment::concat(list)),
@@ -421,20 +425,20 @@ impl Run<'_> {
                 }
             }
         }
-        match self.machine.receive(session, party, answer) {
+        match self.machine.receive(session, party, answer, async || self.request.check_still_wanted()).await {
             Ok(signatures) => {
                 self.channels.progressed(&session);
                 self.request.agreed.borrow_mut().insert(party);
                 let waiting = self.members(&self.machine.waiting_for(session));
                 self.channels.show(&session, SessionStep::Signing, self.signers_of(session), waiting);
                 if signatures.is_some() {
-                    // The signatures include this member's partial signature, so run the final checks before releasing
-                    // them.
-                    self.request.release(self.allowed).await?;
+                    self.request.note_released()?;
                 }
                 Ok(signatures)
             }
-            Err(error) => self.blame(session, from, &error, selection).map(|()| None),
+            Err(MachineError::Protocol(error)) => self.blame(session, from, &error, selection).map(|()| None),
+            Err(MachineError::Refused(refusal)) => Err(QuorumError::OwnRefusal(refusal)),
+            Err(MachineError::Vetoed(error)) => Err(error),
         }
     }
 
@@ -571,7 +575,7 @@ impl Run<'_> {
                 cx.transport(),
                 share_state,
                 &self.request.asking(Some(session)),
-                self.allowed,
+                self.trail,
                 checked,
                 signatures,
             );

@@ -7,22 +7,22 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use keyless_signer::machine::{Attempt, Coordination, MachineError, Reply, Rounds};
+use keyless_signer::wire::refusal::Refusal;
 use tss_wallet::sign::Verdict;
-use tss_wallet::sign::any_key::{AnyKeyItem, AnyKeyParams};
-use tss_wallet::{Epoch, MemberId, PartyIndex, SignError, Signature, SigningSession};
+use tss_wallet::sign::any_key::AnyKeyItem;
+use tss_wallet::{Epoch, MemberId, PartyIndex, SignError, Signature};
 
-use crate::env::{Instant, entropy, sleep};
+use crate::env::{Instant, sleep};
 use crate::error::{Missing, QuorumError};
-use crate::protocol::signing::attempt::{members_of, needs_ecdsa, note_failure, post};
-use crate::protocol::signing::authorize::{self, Allowed};
+use crate::protocol::signing::attempt::{needs_ecdsa, note_failure, post};
+use crate::protocol::signing::authorize;
 use crate::protocol::signing::coordinator::Request;
 use crate::protocol::signing::coordinator::selection::{Failure, Fault, Selection};
-use crate::protocol::signing::pairs::Pairs;
 use crate::session::channel::{Received, Session};
 use crate::session::messenger::Messenger;
 use crate::session::table::SessionStep;
 use crate::timeouts::{BUSY_BACKOFF, ECDSA_ATTEMPT, PER_ACTIVE_SESSION, SIGNING_SILENCE, SIGNING_SILENCE_PER_ITEM};
-use crate::wire::refusal::Refusal;
 use crate::wire::{Message, protocol13};
 
 const MAX_PAUSES: u32 = 4;
@@ -40,29 +40,9 @@ pub(crate) fn extra_time(items: &[AnyKeyItem], threshold: u8) -> Duration {
     if needs_ecdsa(items) { computing(items.len(), partners) * MAX_PAUSES } else { Duration::ZERO }
 }
 
-/// Estimates how long the signers may compute between two messages. If this member's steps are slow, its machine is
-/// slow or busy, and theirs may be too.
-struct Pace {
-    expected: Duration,
-    own: Duration,
-}
-
-impl Pace {
-    fn of(items: usize, partners: usize) -> Self {
-        Self { expected: computing(items, partners), own: Duration::ZERO }
-    }
-
-    /// Runs and times one step of this member's own computation.
-    fn time<T>(&mut self, step: impl FnOnce() -> T) -> T {
-        let began = Instant::now();
-        let result = step();
-        self.own = self.own.max(began.elapsed());
-        result
-    }
-
-    fn pause(&self) -> Duration {
-        self.expected.max(self.own * SLOWER)
-    }
+/// If this member's own steps are slow, its machine is slow or busy, and those of the other signers may be too.
+fn allowed_pause(expected: Duration, own_longest_step: Duration) -> Duration {
+    expected.max(own_longest_step * SLOWER)
 }
 
 impl Request<'_> {
@@ -70,14 +50,14 @@ impl Request<'_> {
     pub(crate) async fn one_set(
         &self,
         selection: &mut Selection,
-        allowed: &Allowed,
+        coordination: &Coordination<'_>,
     ) -> Result<Option<Vec<Signature>>, QuorumError> {
         let partners = self.choose(selection)?;
         if Instant::now() >= self.deadline.get() {
             return Err(self.timed_out(selection));
         }
         let (began, transferred) = (Instant::now(), self.transferred.get());
-        let result = self.attempt(&partners, allowed, selection).await;
+        let result = self.attempt(&partners, coordination, selection).await;
         if let Err(Failure::Pair(..) | Failure::Set(_) | Failure::Silence(_)) = &result {
             self.share_state.failures().note(&partners, Instant::now());
             self.make_up_for(began.elapsed().saturating_sub(self.transferred.get() - transferred));
@@ -114,7 +94,7 @@ impl Request<'_> {
     async fn attempt(
         &self,
         partners: &[MemberId],
-        allowed: &Allowed,
+        coordination: &Coordination<'_>,
         selection: &Selection,
     ) -> Result<Vec<Signature>, Failure> {
         let Self { cx, share_state, .. } = *self;
@@ -123,10 +103,10 @@ impl Request<'_> {
         signers.push(share_state.me());
         signers.sort_unstable();
         let mut info = self.session_info(&header);
-        info.signers = members_of(share_state, &signers);
+        info.signers = share_state.members_of(&signers);
         let inbox = cx.sessions.open_own(info, self.time).await.map_err(|error| Failure::Final(error.into()))?;
         let channel = Session::new(cx.peers, header, inbox, partners.iter().copied());
-        let result = self.drive(&channel, signers, allowed, selection).await;
+        let result = self.drive(&channel, signers, coordination, selection).await;
         self.allow_for_transfer(channel.transfer_time());
         if result.is_err() {
             channel.discard_queued();
@@ -139,11 +119,11 @@ impl Request<'_> {
         &self,
         channel: &Session<'_>,
         signers: Vec<PartyIndex>,
-        allowed: &Allowed,
+        coordination: &Coordination<'_>,
         selection: &Selection,
     ) -> Result<Vec<Signature>, Failure> {
         let Self { cx, share_state, .. } = *self;
-        let (header, items) = (channel.header(), self.checked.items.clone());
+        let header = channel.header();
         let timeout = self.deadline.get().saturating_duration_since(Instant::now());
         let asking = self.asking(Some(header.session));
         let request_ends = channel.now() + timeout;
@@ -151,12 +131,13 @@ impl Request<'_> {
         let mode = request.mode;
         gone(cx.peers, channel.send_all(0, &Message::Sign(request)))?;
         let mut syncing = authorize::Syncing::start(cx.env, share_state);
-        let mut pace = Pace::of(items.len(), channel.others().len());
-        let params = AnyKeyParams { session: header.session, signers, items, banned: share_state.bans() };
-        let share = self.share().map_err(Failure::Final)?;
-        let pairs = Pairs::of(cx.transport(), share_state, channel, &params);
-        let start = || pairs.check().and_then(|()| SigningSession::start_in(mode, share, &params, &entropy::bytes()));
-        let (mut session, outgoing) = pace.time(start).map_err(|error| self.fault(channel, &error))?;
+        let expected_pause = computing(self.checked.items.len(), channel.others().len());
+        channel.use_pairs();
+        let started = coordination.rounds(&Attempt { session: header.session, signers }, mode);
+        let (mut session, outgoing) = started.map_err(|error| match error {
+            MachineError::Protocol(error) => self.fault(channel, &error),
+            MachineError::Refused(_) | MachineError::Vetoed(_) => Failure::Final(QuorumError::Locked),
+        })?;
         channel.progressed();
         gone(cx.peers, post(channel, share_state, outgoing))?;
         let (asked, began) = (Instant::now(), channel.now());
@@ -170,14 +151,22 @@ impl Request<'_> {
         let mut moved = true;
         loop {
             if let Some(signatures) = session.finished() {
-                authorize::signed(cx.transport(), share_state, &asking, allowed, &self.checked, &signatures);
+                authorize::signed(
+                    cx.transport(),
+                    share_state,
+                    &asking,
+                    coordination.audit(),
+                    &self.checked,
+                    &signatures,
+                );
                 return Ok(signatures);
             }
-            let waiting = members_of(share_state, &session.waiting_for());
+            let waiting = share_state.members_of(&session.waiting_for());
             channel.set_state(SessionStep::Signing, waiting.iter().copied());
+            let pause = allowed_pause(expected_pause, session.longest_step());
             // Cap the total time, so that a member that keeps answering at the last moment still times out.
             let ends = || {
-                let work = pace.pause() + PER_ACTIVE_SESSION * channel.other_active_sessions();
+                let work = pause + PER_ACTIVE_SESSION * channel.other_active_sessions();
                 let silent = heard_at + channel.length(silence) + work;
                 channel
                     .earlier(channel.earlier(silent, began + channel.length(attempt) + work * MAX_PAUSES), request_ends)
@@ -188,32 +177,29 @@ impl Request<'_> {
                 if moved || !channel.is_due(ends()) { channel.next(ends()).await } else { Received::Deadline };
             moved = false;
             // Another session that uses one of these pairs may have failed in the meantime.
-            pairs.check().map_err(|error| self.fault(channel, &error))?;
+            session.check_not_banned().map_err(|error| self.fault(channel, &error))?;
             match received {
                 Received::Message(from, Message::Protocol(bodies)) => {
                     let Some(index) = share_state.index_of(&from) else { continue };
                     for body in bodies {
-                        match pace.time(|| pairs.receive(&mut session, index, &body.0)) {
-                            Ok(outgoing) => {
-                                if session.gives_share() {
-                                    syncing.finish().await.map_err(own_refusal)?;
-                                    self.release(allowed).await.map_err(Failure::Final)?;
-                                    self.released.set(self.checked.txid.is_some());
-                                }
+                        let veto = async || {
+                            syncing.finish().await.map_err(QuorumError::OwnRefusal)?;
+                            self.check_still_wanted()
+                        };
+                        match session.receive(index, &body.0, veto).await {
+                            Ok(reply) => {
                                 moved = true;
-                                channel.progressed();
-                                if !outgoing.is_empty() {
-                                    let sent = pairs.send_unless_banned(|| post(channel, share_state, outgoing));
-                                    gone(cx.peers, sent.map_err(|error| self.fault(channel, &error))?)?;
-                                }
+                                self.send_reply(channel, &session, reply)?;
                             }
-                            Err(error) if error.verdict() == Verdict::Dropped => {
+                            Err(MachineError::Protocol(error)) if error.verdict() == Verdict::Dropped => {
                                 tracing::warn!(session = %header.session, %from, %error, "message dropped");
                                 // Skip the rest of the batch: an honest peer sends nothing more along with a dropped
                                 // message.
                                 break;
                             }
-                            Err(error) => return Err(self.fault(channel, &error)),
+                            Err(MachineError::Protocol(error)) => return Err(self.fault(channel, &error)),
+                            Err(MachineError::Refused(refusal)) => return Err(own_refusal(refusal)),
+                            Err(MachineError::Vetoed(error)) => return Err(Failure::Final(error)),
                         }
                     }
                     if moved {
@@ -262,6 +248,18 @@ impl Request<'_> {
                 Received::Deadline => return Err(silent(cx.peers, &waiting, &stuck, channel.others().len())),
             }
         }
+    }
+
+    fn send_reply(&self, channel: &Session<'_>, session: &Rounds<'_>, reply: Reply) -> Result<(), Failure> {
+        if reply.has_partial_signature {
+            self.note_released().map_err(Failure::Final)?;
+            self.released.set(self.checked.txid.is_some());
+        }
+        channel.progressed();
+
+        let sent = session.send(reply, |outgoing| post(channel, self.share_state, outgoing));
+        let unreachable = sent.map_err(|error| self.fault(channel, &error))?;
+        gone(self.cx.peers, unreachable.unwrap_or_default())
     }
 
     fn fault(&self, channel: &Session<'_>, error: &SignError) -> Failure {
@@ -317,13 +315,12 @@ fn silent(
 
 #[cfg(test)]
 mod tests {
-    use crate::timeouts::MAX_SIGNING_TIMEOUT;
     use tss_wallet::roster::MAX_MEMBERS;
     use tss_wallet::wallet::keychain::{AddressType, Branch, ChainId, KeyId};
 
     use super::*;
     use crate::protocol::signing::coordinator::CHUNK;
-    use crate::timeouts::DEFAULT_SIGNING_TIMEOUT;
+    use crate::timeouts::{DEFAULT_SIGNING_TIMEOUT, MAX_SIGNING_TIMEOUT};
 
     fn items(address_type: AddressType) -> Vec<AnyKeyItem> {
         let chain = ChainId { address_type, branch: Branch::External };
@@ -347,16 +344,8 @@ mod tests {
 
     #[test]
     fn where_this_member_computes_for_long_the_others_may_too() {
-        let mut pace = Pace::of(2, 1);
-        assert_eq!(pace.pause(), SIGNING_SILENCE_PER_ITEM * 2);
-        let long = SIGNING_SILENCE_PER_ITEM * 2;
-        let began = Instant::now();
-        pace.time(|| {
-            while began.elapsed() <= long * 2 {
-                std::hint::spin_loop();
-            }
-        });
-        pace.time(|| ());
-        assert!(pace.pause() >= long * SLOWER);
+        let expected = computing(2, 1);
+        assert_eq!(allowed_pause(expected, Duration::ZERO), SIGNING_SILENCE_PER_ITEM * 2);
+        assert_eq!(allowed_pause(expected, expected * 2), expected * 2 * SLOWER);
     }
 }

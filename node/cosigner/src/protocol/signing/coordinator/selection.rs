@@ -9,13 +9,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use keyless_signer::wire::refusal::Refusal;
 use tss_wallet::sign::Verdict;
 use tss_wallet::{MemberId, SignError};
 
 use crate::env::Instant;
 use crate::error::{Absence, Missing, QuorumError};
 use crate::share::failures::RecentFailures;
-use crate::wire::refusal::Refusal;
 
 /// Why an attempt ended without signatures.
 pub(crate) enum Failure {

@@ -1,21 +1,21 @@
 //! A participant's side of one-round signing: it answers the request with its partial signature, using nonces that it
 //! committed to earlier.
 //!
-//! The usual safeguards apply, in this order: the nonces are consumed, the policy is checked again, the decision is
-//! synced to disk, and the partial signature is released. Used or unknown nonces are refused. A coordinator that
-//! requests a used nonce for different messages is accused, with its request as evidence.
+//! A coordinator that requests a used nonce for different messages is accused, with its request as evidence.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
-use tss_wallet::sign::any_key::{AnyKeyParams, Expected, answer_and_expect, nonce_use};
+use keyless_signer::gate::Permit;
+use keyless_signer::machine::{AnswerError, Attempt, answer};
+use keyless_signer::share::nonces::NonceIssuer;
+use keyless_signer::wire::refusal::Refusal;
+use tss_wallet::sign::any_key::Expected;
 use tss_wallet::sign::{Commitment, Commitments, NonceError};
-use tss_wallet::{KeyShare, MemberId, PartyIndex, Signature};
+use tss_wallet::{MemberId, PartyIndex, Signature};
 
 use crate::context::config::Settings;
 use crate::context::parts::Signer;
-use crate::env::entropy;
-use crate::protocol::signing::attempt::{in_epoch, ready_share};
+use crate::protocol::signing::attempt::in_epoch;
 use crate::protocol::signing::authorize;
 use crate::protocol::signing::signer::Part;
 use crate::schema::accusation::Accusation;
@@ -29,9 +29,7 @@ use crate::share::blame;
 use crate::share::epoch::EpochState;
 use crate::share::registry::Shares;
 use crate::timeouts::NONCE_LIFETIME;
-use crate::wire;
-use crate::wire::refusal::Refusal;
-use crate::wire::{Blob, Message, SessionHeader, SignerNonces};
+use crate::wire::{self, Blob, Message, SessionHeader, SignerNonces};
 
 /// The round number in the envelope of a partial signature; see `tss_wallet::sign::answer`.
 const SHARE_ROUND: u16 = 2;
@@ -42,35 +40,36 @@ pub(crate) fn on_ask_nonces(cx: Signer<'_>, from: MemberId, header: &SessionHead
     let Some(share_state) = cx.shares.of_member(&header.wallet, &from) else {
         return cx.peers.refuse(header, from, Refusal::UnknownWallet);
     };
-    let share = match share_for_nonces(cx.me(), &share_state, from, header) {
-        Ok(share) => share,
+    let issuer = match nonce_issuer(cx.me(), &share_state, from, header) {
+        Ok(issuer) => issuer,
         Err(refusal) => {
             authorize::log_early_refusal(cx.chain, &share_state, (from, Some(header.session)), None, &refusal);
             return cx.peers.refuse(header, from, refusal);
         }
     };
-    let (nonces, seed) = (share_state.nonces(), entropy::bytes());
     let offered = if cx.settings.keeps_nonce_stock() {
-        nonces.issue(from, &share, (count, stock), &seed)
+        issuer.issue(count, stock)
     } else {
         // The coordinator waits for the slowest of the signers before it sends its request.
         let lifetime =
             NONCE_LIFETIME.within(cx.settings.signing_timeout).over(cx.peers.round_trip(share_state.members()));
-        nonces.issue_expiring(from, &share, count, lifetime, &seed)
+        issuer.issue_expiring(count, lifetime)
     };
     match offered {
         Some(offered) => {
             cx.peers.send(header, 0, from, &Message::Nonces(Blob(Commitment::concat(&offered))));
-            restock(cx.settings, &share_state, &from, &share);
+            restock(cx.settings, &share_state, from);
         }
         None => cx.peers.refuse(header, from, Refusal::Busy),
     }
 }
 
 /// Makes nonces ahead of their use, if this member keeps a stock. Its answers offer further commitments only from these.
-fn restock(settings: &Settings, share_state: &EpochState, coordinator: &MemberId, share: &KeyShare) {
-    if settings.keeps_nonce_stock() {
-        share_state.nonces().restock(coordinator, share, &entropy::bytes());
+fn restock(settings: &Settings, share_state: &EpochState, coordinator: MemberId) {
+    if settings.keeps_nonce_stock()
+        && let Some(issuer) = share_state.secret().nonce_issuer(coordinator)
+    {
+        issuer.restock();
     }
 }
 
@@ -80,26 +79,27 @@ pub(crate) fn expire_nonces(peers: &Messenger, shares: &Shares) {
     shares.all().iter().for_each(|share_state| share_state.nonces().expire(is_sending));
 }
 
-fn share_for_nonces(
+fn nonce_issuer<'a>(
     me: MemberId,
-    share_state: &EpochState,
+    share_state: &'a EpochState,
     from: MemberId,
     header: &SessionHeader,
-) -> Result<Arc<KeyShare>, Refusal> {
+) -> Result<NonceIssuer<'a>, Refusal> {
     in_epoch(share_state, header)?;
-    ready_share(share_state, &[from, me])
+    share_state.check_ready(&[from, me])?;
+    share_state.secret().nonce_issuer(from).ok_or(Refusal::Locked)
 }
 
 /// Parses a request's commitments by signer. Returns `None` unless there is exactly one per signer and item.
-fn read(nonces: &[SignerNonces], params: &AnyKeyParams) -> Option<Commitments> {
-    let signers: BTreeSet<PartyIndex> = params.signers.iter().copied().collect();
-    if nonces.len() != params.signers.len() || signers.len() != params.signers.len() {
+fn read(nonces: &[SignerNonces], attempt: &Attempt, items: usize) -> Option<Commitments> {
+    let signers: BTreeSet<PartyIndex> = attempt.signers.iter().copied().collect();
+    if nonces.len() != attempt.signers.len() || signers.len() != attempt.signers.len() {
         return None;
     }
-    let each = params.signers.iter().zip(nonces);
+    let each = attempt.signers.iter().zip(nonces);
     each.map(|(party, nonces)| {
         let list = Commitment::parse_all(&nonces.commitments.0)?;
-        (list.len() == params.items.len()).then_some((*party, list))
+        (list.len() == items).then_some((*party, list))
     })
     .collect()
 }
@@ -107,36 +107,34 @@ fn read(nonces: &[SignerNonces], params: &AnyKeyParams) -> Option<Commitments> {
 /// Releases this member's partial signature and waits for the final signatures. Returns true if they arrived.
 pub(super) async fn sign(
     part: Part<'_>,
-    params: &AnyKeyParams,
+    permit: Permit,
+    attempt: &Attempt,
     of_signers: &[SignerNonces],
     envelope: CountedBytes,
     deadline: Deadline,
 ) -> Result<bool, Refusal> {
-    let Part { cx, share_state, channel, asking, allowed, checked, .. } = part;
+    let Part { cx, share_state, channel, asking, trail, checked, .. } = part;
     let coordinator = asking.coordinator;
-    let malformed = || Refusal::Malformed("its nonces".to_owned());
-    let share = share_state.share().ok_or(Refusal::Locked)?;
-    let commitments = read(of_signers, params).ok_or_else(malformed)?;
-    let own = commitments.get(&share_state.me()).ok_or_else(malformed)?;
-    let mine = params.signers.iter().zip(of_signers).find(|(party, _)| **party == share_state.me());
+    let commitments =
+        read(of_signers, attempt, checked.items.len()).ok_or_else(|| Refusal::Malformed("its nonces".to_owned()))?;
+    let mine = attempt.signers.iter().zip(of_signers).find(|(party, _)| **party == share_state.me());
     let stock = mine.map_or(0, |(_, SignerNonces { stock, .. })| *stock);
-    let taken = share_state.nonces().take(&coordinator, own, &nonce_use(params));
-    let nonces = match taken {
-        Ok(nonces) => nonces,
-        Err(error) => return Err(refused(part, error, envelope)),
+
+    let (body, expected) = match answer(&cx, permit, attempt, &commitments, async || part.check_coins()).await {
+        Ok(answered) => answered,
+        Err(AnswerError::Nonces(error)) => return Err(refused(part, error, envelope)),
+        Err(AnswerError::Refused(refusal)) => return Err(refusal),
     };
     // Free the envelope: it is no longer needed, and the session may last a while.
     drop(envelope);
-    let (body, expected) =
-        answer_and_expect(&share, params, &commitments, nonces).map_err(|error| Refusal::Failed(error.to_string()))?;
-    part.release().await?;
-    let next = Blob(Commitment::concat(&share_state.nonces().next(&coordinator, params.items.len(), stock)));
+
+    let next = Blob(Commitment::concat(&share_state.nonces().next(&coordinator, checked.items.len(), stock)));
     channel.progressed();
     channel.send(coordinator, SHARE_ROUND, &Message::Share { answer: Blob(body), next });
-    restock(cx.settings, share_state, &coordinator, &share);
+    restock(cx.settings, share_state, coordinator);
     let Some(signatures) = signatures(part, &expected, deadline).await? else { return Ok(false) };
-    authorize::signed(cx.transport(), share_state, asking, allowed, checked, &signatures);
-    tracing::info!(session = %channel.header().session, wallet = share_state.name(), items = params.items.len(), "signed");
+    authorize::signed(cx.transport(), share_state, asking, trail, checked, &signatures);
+    tracing::info!(session = %channel.header().session, wallet = share_state.name(), items = checked.items.len(), "signed");
     Ok(true)
 }
 

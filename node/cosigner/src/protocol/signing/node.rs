@@ -1,0 +1,78 @@
+//! The co-signer, as the signer sees it.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bitcoin::{OutPoint, Transaction};
+use keyless_signer::node::Node;
+use keyless_signer::state::epoch::EpochSigner;
+use parking_lot::Mutex;
+use tss_wallet::{MemberId, WalletId};
+
+use crate::context::config::Layout;
+use crate::context::parts::Signer;
+use crate::env::Chain;
+use crate::protocol::rollback;
+use crate::share::report;
+use crate::wire::version::Feature;
+use crate::wire::{LeaseRange, Message};
+
+#[async_trait(?Send)]
+impl Node for Signer<'_> {
+    fn chain(&self) -> &dyn Chain {
+        self.chain
+    }
+
+    fn is_embedded(&self) -> bool {
+        matches!(self.settings.layout, Layout::Embedded { .. })
+    }
+
+    fn signer(&self, wallet: &WalletId) -> Option<Arc<EpochSigner>> {
+        self.shares.get(wallet).map(|share_state| Arc::<EpochSigner>::clone(&share_state))
+    }
+
+    fn signers(&self) -> Vec<Arc<EpochSigner>> {
+        self.shares.all().iter().map(|share_state| Arc::<EpochSigner>::clone(share_state)).collect()
+    }
+
+    fn idempotency_lock(&self) -> &Mutex<()> {
+        &self.shares.recording_key
+    }
+
+    fn spenders(&self, wallet: WalletId, coins: &[OutPoint]) -> Vec<(Arc<Transaction>, i64)> {
+        self.host.get().map(|host| host.spenders(wallet, coins)).unwrap_or_default()
+    }
+
+    fn is_gone(&self, wallet: WalletId, coin: OutPoint) -> bool {
+        self.host.get().is_some_and(|host| host.is_gone(wallet, coin))
+    }
+
+    fn watch(&self, wallet: WalletId, addresses: &[LeaseRange]) {
+        if let Some(host) = self.host.get() {
+            host.leased_elsewhere(wallet, addresses);
+        }
+    }
+
+    fn collects_approvals(&self, member: &MemberId) -> bool {
+        self.peers.negotiated(member).has(Feature::SignedApprovals)
+    }
+
+    fn notify_operator(&self, signer: &EpochSigner, request: &[u8; 32]) {
+        self.env.observer.decided("ask");
+        report::announce(self.env.observer.as_ref(), &self.me(), signer, request);
+    }
+
+    fn announce_counter(&self, signer: &EpochSigner) {
+        rollback::announce(self.peers, signer);
+    }
+
+    async fn compare_counters(&self, signer: &EpochSigner) {
+        rollback::ask_for_counters(self.transport(), signer).await;
+    }
+
+    fn announce_ban(&self, signer: &EpochSigner, banned: MemberId) {
+        self.sessions.pair_banned(signer.wallet(), banned);
+        let header = self.peers.fresh_header(signer.wallet(), signer.epoch());
+        self.peers.notify(&header, banned, &Message::PairBanned(signer.epoch()));
+    }
+}

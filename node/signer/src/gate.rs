@@ -1,0 +1,17 @@
+//! The one gate before a partial signature or a signed approval (ADR 35).
+//!
+//! [`decide`] turns a checked request into a [`Permit`], and nothing else makes one.
+
+mod approval;
+pub mod idempotency;
+mod permit;
+mod refusals;
+mod rules;
+pub mod successor;
+
+pub use self::approval::approve;
+pub use self::permit::{AuditTrail, Permit, decide, dry_run};
+pub use self::refusals::log_refusal;
+pub use self::rules::{
+    check_standing, note_ruled_out, origin_of, other_approvers, policy_concern, rejected_request, valid_approvals,
+};

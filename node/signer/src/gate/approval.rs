@@ -1,0 +1,42 @@
+//! Signed approvals, which other members' policies may require (ADR 31). They use the member's identity, so the share may be locked.
+
+use tss_wallet::SigningIdentity;
+
+use crate::gate::refusals::{log_refusal, refusal_for, storage};
+use crate::gate::rules;
+use crate::gate::successor::{audit_entry, policy_facts};
+use crate::node::Node;
+use crate::schema::approval::Approval;
+use crate::state::epoch::EpochSigner;
+use crate::validate::checked::Checked;
+use crate::validate::summary::{Requester, approval_request};
+use crate::wire::approval::SignedApproval;
+use crate::wire::refusal::Refusal;
+
+/// Why the operator is asked, beside any rule of its own policy.
+const FOR_A_POLICY: &str = "a member's policy needs your approval";
+const FOR_A_DELEGATION: &str = "the member that asks does not sign this itself, and needs the others' approval";
+
+/// This member's signed approval, once its operator has given it. Opens the approval request if there is none.
+pub fn approve(
+    node: &dyn Node,
+    signer: &EpochSigner,
+    identity: &SigningIdentity,
+    requester: &Requester,
+    checked: &Checked,
+) -> Result<SignedApproval, Refusal> {
+    let entry = audit_entry(node, signer, requester, checked);
+    let log = |refusal: &Refusal| log_refusal(signer, entry.clone(), refusal);
+
+    let facts = policy_facts(node, signer, requester.coordinator, checked);
+    signer.enforcer().check_schemes(checked.crossing).inspect_err(log)?;
+    let mut participants = rules::pass(node, signer, requester, checked, &facts).inspect_err(log)?;
+    rules::note_second_payment(node, signer, checked, &mut participants);
+
+    let why = if requester.provenance.origin.is_some() { FOR_A_DELEGATION } else { FOR_A_POLICY };
+    let question = Approval { rule: why.to_owned(), ..approval_request(node.chain(), signer, requester, checked) };
+    match signer.enforcer().approval_for(&facts, &participants, entry, question).map_err(storage)? {
+        Ok(given) => Ok(SignedApproval::new(identity, &signer.wallet(), &checked.request, given.expires, given.user)),
+        Err(decision) => Err(refusal_for(node, signer, &facts, decision)),
+    }
+}

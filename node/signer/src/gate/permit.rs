@@ -1,0 +1,304 @@
+//! The two decisions on a request: the first makes its permit, and the last lets a partial signature leave.
+//!
+//! Signing takes rounds, during which a freeze, a rejection, a stricter policy or another payment can arrive. So the last check
+//! asks the rules and the policy again.
+
+use std::fmt;
+use std::sync::Arc;
+
+use tss_wallet::MemberId;
+use tss_wallet::audit::{Entry, Kind};
+use tss_wallet::policy::Verdict;
+use tss_wallet::wallet::keychain::ChainId;
+
+use crate::env::chain::PoolMark;
+use crate::gate::refusals::{log_refusal, refusal_for, storage};
+use crate::gate::successor::{audit_entry, policy_facts};
+use crate::gate::{idempotency, rules};
+use crate::node::Node;
+use crate::policy::enforcer::Decision;
+use crate::state::epoch::EpochSigner;
+use crate::state::leases::MAX_REPORTED;
+use crate::validate::checked::Checked;
+use crate::validate::mempool::acceptable;
+use crate::validate::summary::{Requester, approval_request};
+use crate::wire::approval::Provenance;
+use crate::wire::refusal::{Refusal, peer_name};
+
+/// The gate's permission to sign one checked request with one share. A signing machine consumes it.
+///
+/// It owns its request and its signer, and no function takes either of them beside a permit. While it lives, the request counts
+/// against the policy's limits. After a partial signature has left, the request counts for good.
+pub struct Permit {
+    signer: Arc<EpochSigner>,
+    requester: Requester,
+    checked: Checked,
+    /// The state of the mempool that accepted the transaction, if the policy had it tested.
+    accepted_at: Option<PoolMark>,
+    audit: AuditTrail,
+    /// The signing counter, including this decision.
+    count: u64,
+}
+
+/// What the audit log has of a permitted request. The log is rate-limited, so that a coordinator cannot fill the disk.
+#[derive(Debug, Clone)]
+pub struct AuditTrail {
+    /// The entry of the decision.
+    pub entry: Entry,
+    /// The rate limit has held that entry back, so the entry of the release must describe the request.
+    is_entry_deferred: bool,
+    /// The log already shows a release for this very request, and the rate limit allows no further entries.
+    pub is_silent_repeat: bool,
+}
+
+/// Permits or refuses a request, and writes that to the audit log. A request that needs an operator is refused until the answer.
+pub async fn decide(
+    node: &dyn Node,
+    signer: &Arc<EpochSigner>,
+    requester: &Requester,
+    checked: &Checked,
+) -> Result<Permit, Refusal> {
+    let entry = audit_entry(node, signer, requester, checked);
+    let log = |refusal: &Refusal| log_refusal(signer, entry.clone(), refusal);
+
+    idempotency::check_key_unused(node, signer, checked).inspect_err(log)?;
+    let accepted_at = check_before_policy(node, signer, checked).await.inspect_err(log)?;
+    let facts = policy_facts(node, signer, requester.coordinator, checked);
+    let participants = rules::pass(node, signer, requester, checked, &facts).inspect_err(log)?;
+
+    let enforcer = signer.enforcer();
+    let question = approval_request(node.chain(), signer, requester, checked);
+    let audit = match enforcer.decide(&facts, &participants, entry.clone(), question).map_err(storage)? {
+        Decision::Sign { logged } => AuditTrail { entry, is_entry_deferred: !logged, is_silent_repeat: false },
+        Decision::Repeated => AuditTrail { entry, is_entry_deferred: false, is_silent_repeat: true },
+        decision => {
+            let refusal = refusal_for(node, signer, &facts, decision);
+            let other_approvers = enforcer.lacking_approvals(&facts, &participants);
+            // Naming the other approvers at once lets all operators be asked at the same time.
+            if refusal == Refusal::NeedsApproval && !other_approvers.is_empty() {
+                return Err(Refusal::AwaitsApproval([vec![signer.member()], other_approvers].concat()));
+            }
+            return Err(refusal);
+        }
+    };
+
+    Ok(Permit {
+        signer: Arc::clone(signer),
+        requester: requester.clone(),
+        checked: checked.clone(),
+        accepted_at,
+        audit,
+        count: enforcer.count(),
+    })
+}
+
+/// Predicts the policy's verdict, and the other members whose approvals it needs. It writes nothing and makes no permit.
+pub async fn dry_run(
+    node: &dyn Node,
+    signer: &EpochSigner,
+    coordinator: MemberId,
+    checked: &Checked,
+) -> Result<(Verdict, Vec<MemberId>), Refusal> {
+    let party = signer.index_of(&coordinator).ok_or_else(|| Refusal::NoMember(peer_name(&coordinator)))?;
+    signer.check_ready(&[signer.member(), coordinator])?;
+    signer.check_not_banned(&[party], &checked.items)?;
+    check_before_policy(node, signer, checked).await?;
+
+    let provenance = Provenance::default();
+    let requester = Requester { coordinator, session: None, agreed: Vec::new(), approval_seconds: 0, provenance };
+    let facts = policy_facts(node, signer, coordinator, checked);
+    let participants = rules::pass(node, signer, &requester, checked, &facts)?;
+
+    let enforcer = signer.enforcer();
+    let verdict = match enforcer.dry_run(&facts, &participants, node.chain().now()) {
+        Verdict::Refuse(denial) => Verdict::Refuse(enforcer.explained(denial, &facts, true)),
+        verdict => verdict,
+    };
+    Ok((verdict, enforcer.lacking_approvals(&facts, &participants)))
+}
+
+/// The checks that no rule and no operator can overrule. Returns the state of the mempool that accepted the transaction.
+async fn check_before_policy(
+    node: &dyn Node,
+    signer: &EpochSigner,
+    checked: &Checked,
+) -> Result<Option<PoolMark>, Refusal> {
+    check_share_may_sign(signer, checked)?;
+
+    // A disk that was rolled back has forgotten what its limits have allowed. Embedded members would be rolled back together.
+    if !node.is_embedded() && signer.check_compared().is_err() {
+        node.compare_counters(signer).await;
+        signer.check_compared()?;
+    }
+
+    if signer.enforcer().wants_acceptance() { acceptable(node.chain(), checked).await } else { Ok(None) }
+}
+
+/// Refuses if the share's records may be stale, or the policy bars the request's kind of key or descriptor.
+fn check_share_may_sign(signer: &EpochSigner, checked: &Checked) -> Result<(), Refusal> {
+    signer.check_confirmed()?;
+    signer.check_up_to_date()?;
+    signer.enforcer().check_schemes(checked.crossing)?;
+    signer.enforcer().check_registered(checked.descriptor.as_ref())
+}
+
+impl Permit {
+    /// What the audit log has of the request.
+    pub fn audit(&self) -> &AuditTrail {
+        &self.audit
+    }
+
+    pub(crate) fn signer(&self) -> &Arc<EpochSigner> {
+        &self.signer
+    }
+
+    pub(crate) fn checked(&self) -> &Checked {
+        &self.checked
+    }
+
+    pub(crate) fn coordinator(&self) -> MemberId {
+        self.requester.coordinator
+    }
+
+    /// The last check, and the durable record that a partial signature leaves. Every machine runs this by itself.
+    ///
+    /// A call from elsewhere yields no signature, and spares no machine its own call.
+    pub async fn commit(&self, node: &dyn Node) -> Result<(), Refusal> {
+        let result = self.check_and_record(node).await;
+        match &result {
+            // After the sync, or a crash would look like a rollback. Before the signature, or a rollback could hide it.
+            Ok(()) => node.announce_counter(&self.signer),
+            Err(refusal) => log_refusal(&self.signer, self.audit.entry.clone(), refusal),
+        }
+        result
+    }
+
+    async fn check_and_record(&self, node: &dyn Node) -> Result<(), Refusal> {
+        let Self { signer, checked, .. } = self;
+        self.watch_change(node)?;
+        self.check_current_epoch(node)?;
+        check_share_may_sign(signer, checked)?;
+
+        let is_mempool_unchanged = self.accepted_at.is_some_and(|mark| node.chain().pool_mark() == Some(mark));
+        if signer.enforcer().wants_acceptance() && !is_mempool_unchanged {
+            acceptable(node.chain(), checked).await?;
+        }
+
+        // The key comes before the policy, so that nothing is counted or logged as signed for a request that the key refuses.
+        let _one_keyed_payment_at_a_time = checked.named.is_some().then(|| node.idempotency_lock().lock());
+        idempotency::check_consistent(signer, checked)?;
+        idempotency::check_key_unused(node, signer, checked)?;
+
+        self.charge_policy(node)?;
+        self.record_idempotency_key()
+    }
+
+    /// Makes the wallet watch the change addresses. Change beyond the watched range would be as good as lost.
+    fn watch_change(&self, node: &dyn Node) -> Result<(), Refusal> {
+        let needed = &self.checked.reach;
+        if needed.is_empty() {
+            return Ok(());
+        }
+
+        let leases = self.signer.leases();
+        let added = leases.raise_marks(self.coordinator(), needed).map_err(storage)?;
+        if !added.is_empty() {
+            node.watch(self.signer.wallet(), &added);
+        }
+
+        // The marks rise only within the coordinator's quota of unused addresses.
+        let marks = leases.high_water_marks();
+        let is_watched = |(chain, end): &(ChainId, u32)| marks.iter().any(|(of, mark)| of == chain && mark >= end);
+        if needed.iter().all(is_watched) { Ok(()) } else { Err(Refusal::UnusedAddresses(MAX_REPORTED)) }
+    }
+
+    /// Refuses another member's request if the wallet was locked or closed since, or a new epoch has dropped that member.
+    fn check_current_epoch(&self, node: &dyn Node) -> Result<(), Refusal> {
+        let coordinator = self.coordinator();
+        // As in bitcoind, this node's own payment completes if it began while the wallet was unlocked.
+        if coordinator == self.signer.member() {
+            return Ok(());
+        }
+
+        let current = node.signer(&self.signer.wallet()).ok_or(Refusal::Locked)?;
+        if current.is_locked() {
+            return Err(Refusal::Locked);
+        }
+        if current.index_of(&coordinator).is_none() {
+            return Err(Refusal::NoMember(peer_name(&coordinator)));
+        }
+        Ok(())
+    }
+
+    /// Asks the rules and the policy again, and durably counts the request against the limits.
+    fn charge_policy(&self, node: &dyn Node) -> Result<(), Refusal> {
+        let Self { signer, requester, checked, audit, .. } = self;
+        let now = node.chain().now();
+        let facts = policy_facts(node, signer, requester.coordinator, checked);
+        let participants = rules::pass(node, signer, requester, checked, &facts)?;
+
+        let enforcer = signer.enforcer();
+        let is_synced = enforcer.release(&facts, &participants, now, audit.release_entry(now).as_ref())?;
+
+        // The decision must be durable. If its entry was deferred, the entry of the release is its only record.
+        let synced =
+            if audit.is_entry_deferred && !is_synced { enforcer.sync() } else { enforcer.sync_up_to(self.count) };
+        synced.map_err(storage)
+    }
+
+    /// Durably binds the idempotency key to the transaction's coins, so that a retry must conflict with it.
+    fn record_idempotency_key(&self) -> Result<(), Refusal> {
+        let Some((key, txid)) = &self.checked.named else { return Ok(()) };
+        let is_recorded = self.signer.payments().remember_payment(key, *txid, &self.checked.own).map_err(storage)?;
+        if is_recorded { Ok(()) } else { Err(Refusal::OtherTransaction) }
+    }
+}
+
+impl AuditTrail {
+    /// The entry which says that a partial signature has left.
+    fn release_entry(&self, time: u64) -> Option<Entry> {
+        if self.is_silent_repeat {
+            return None;
+        }
+        let detail = if self.is_entry_deferred { self.entry.detail.clone() } else { String::new() };
+        Some(Entry { time, kind: Kind::Signed, outcome: "share".to_owned(), detail, ..self.entry.clone() })
+    }
+}
+
+impl Drop for Permit {
+    fn drop(&mut self) {
+        self.signer.enforcer().cancel_reservation(&self.checked.request);
+    }
+}
+
+impl fmt::Debug for Permit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Permit").field("request", &self.checked.request).finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_log_says_once_what_a_share_leaves_for() {
+        let decision = Entry {
+            time: 1,
+            kind: Kind::Request,
+            request: Some([1; 32]),
+            session: None,
+            member: None,
+            txid: None,
+            outcome: "sign".to_owned(),
+            detail: "pays".to_owned(),
+        };
+        let left = |logged: bool| {
+            AuditTrail { entry: decision.clone(), is_entry_deferred: !logged, is_silent_repeat: false }
+                .release_entry(2)
+                .unwrap()
+        };
+        assert_eq!((left(true).outcome.as_str(), left(true).detail.as_str(), left(true).time), ("share", "", 2));
+        assert_eq!((left(false).detail.as_str(), left(false).request), ("pays", decision.request));
+    }
+}

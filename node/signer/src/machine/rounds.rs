@@ -1,0 +1,113 @@
+//! One attempt at signing in several rounds, as a co-signer or as the coordinator.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tss_wallet::{EcdsaMode, KeyShare, Outgoing, PartyIndex, SignError, Signature, SigningSession};
+
+use crate::env::{Instant, entropy};
+use crate::gate::Permit;
+use crate::machine::pairs::{Pairs, WalletBans};
+use crate::machine::{Attempt, MachineError, commit_unless_vetoed};
+use crate::node::Node;
+use crate::wire::refusal::Refusal;
+
+/// A signing session whose last round needs the last check.
+pub struct Rounds<'a> {
+    node: &'a dyn Node,
+    permit: Arc<Permit>,
+    pairs: Pairs<WalletBans<'a>>,
+    /// `None` during the last check, and for good if that fails or is cancelled. The session could otherwise finish from the
+    /// other signers' messages, and yield signatures that contain this member's part.
+    session: Option<SigningSession>,
+    longest_step: Duration,
+}
+
+/// The messages that answer one message. Only [`Rounds::send`] opens them.
+#[must_use]
+pub struct Reply {
+    messages: Vec<Outgoing>,
+    /// Whether they contain this member's partial signature, which is then durably recorded.
+    pub has_partial_signature: bool,
+}
+
+impl<'a> Rounds<'a> {
+    /// Joins another member's attempt. Also returns the first round's messages, which contain no part of a signature.
+    pub fn join(
+        node: &'a dyn Node,
+        permit: Permit,
+        attempt: &Attempt,
+        mode: EcdsaMode,
+    ) -> Result<(Self, Vec<Outgoing>), MachineError> {
+        let share = attempt.cosigning_share(&permit)?;
+        Ok(Self::start(node, Arc::new(permit), share, attempt, mode)?)
+    }
+
+    pub(super) fn start(
+        node: &'a dyn Node,
+        permit: Arc<Permit>,
+        share: Arc<KeyShare>,
+        attempt: &Attempt,
+        mode: EcdsaMode,
+    ) -> Result<(Self, Vec<Outgoing>), SignError> {
+        let params = attempt.params(&permit);
+        let pairs = Pairs::of(node, Arc::clone(permit.signer()), &params);
+        pairs.check()?;
+
+        let began = Instant::now();
+        let (session, messages) = SigningSession::start_in(mode, share, &params, &entropy::bytes())?;
+        Ok((Self { node, permit, pairs, session: Some(session), longest_step: began.elapsed() }, messages))
+    }
+
+    /// Takes another signer's message. If the reply has this member's partial signature, `veto` and the last check run first.
+    pub async fn receive<Veto>(
+        &mut self,
+        from: PartyIndex,
+        body: &[u8],
+        veto: impl AsyncFnOnce() -> Result<(), Veto>,
+    ) -> Result<Reply, MachineError<Veto>> {
+        let session = self.session.as_mut().ok_or_else(|| Refusal::Aborted("the attempt is over".to_owned()))?;
+        let began = Instant::now();
+        let result = self.pairs.receive(session, from, body);
+        self.longest_step = self.longest_step.max(began.elapsed());
+
+        if !session.gives_share() {
+            return Ok(Reply { messages: result?, has_partial_signature: false });
+        }
+
+        // Before looking at the result: a ban by another session fails a step that has computed the partial signature.
+        let withheld = self.session.take();
+        let messages = result?;
+        commit_unless_vetoed(self.node, &self.permit, veto).await?;
+        self.session = withheld;
+        Ok(Reply { messages, has_partial_signature: true })
+    }
+
+    /// Hands a reply's messages to `queue` under the pairs' locks, unless a pair is banned. `None` if there are no messages.
+    pub fn send<T>(&self, reply: Reply, queue: impl FnOnce(Vec<Outgoing>) -> T) -> Result<Option<T>, SignError> {
+        if reply.messages.is_empty() {
+            return Ok(None);
+        }
+        self.pairs.send_unless_banned(|| Some(queue(reply.messages)))
+    }
+
+    /// Fails if another session has banned one of the signers meanwhile. This lets a driver stop waiting; every step checks too.
+    pub fn check_not_banned(&self) -> Result<(), SignError> {
+        self.pairs.check()
+    }
+
+    /// The verified signatures, once every signer's part has arrived.
+    pub fn finished(&self) -> Option<Vec<Signature>> {
+        self.session.as_ref()?.finished()
+    }
+
+    /// The signers whose messages of this round are missing.
+    pub fn waiting_for(&self) -> Vec<PartyIndex> {
+        self.session.as_ref().map(SigningSession::waiting_for).unwrap_or_default()
+    }
+
+    /// The longest that this member has computed for one message.
+    pub fn longest_step(&self) -> Duration {
+        self.longest_step
+    }
+}

@@ -1,0 +1,504 @@
+//! The policy enforcer of one share: the operator's policy, the record of signed spends, and the audit log.
+//!
+//! Owns their rows in the wallet's database and the only in-memory copy. A decision and its log entry are one write,
+//! which is ordered immediately and synced at the latest when a partial signature is released. A request's reservation
+//! is in memory during signing and is written to disk on that release, so an attempt that ends earlier, even in a
+//! crash, leaves no reservation. Opening fails if the audit log does not end at its recorded head.
+
+pub mod approvals;
+pub mod counter;
+pub mod decision;
+mod initial_policy;
+#[cfg(test)]
+mod lifetime_tests;
+mod log_limits;
+pub mod old_state;
+pub(crate) mod participants;
+pub mod policy_change;
+mod policy_rows;
+mod releases;
+#[cfg(test)]
+mod scratch;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::fmt;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use bitcoin::{Amount, Network, OutPoint};
+use parking_lot::{Mutex, MutexGuard};
+use tss_wallet::audit::{self, AuditError, Entry, Head};
+use tss_wallet::policy::{
+    ClosestRule, Denial, Facts, FullPolicy, Reservation, Restrictions, Spend, SpendBook, Subject, Verdict,
+};
+use tss_wallet::store::{Batch, Sync};
+use tss_wallet::wallet::engine::ScriptEngine;
+use tss_wallet::{Family, MemberId, WalletDb};
+
+use crate::env::{Instant, caller};
+use crate::error::state::{GuardError, StateError};
+use crate::policy::approvals::{Approvals, Asked};
+use crate::policy::descriptors::{DescriptorCache, Registered};
+use crate::policy::enforcer::decision::check_still_allowed;
+use crate::policy::enforcer::log_limits::{Decided, LogLimits};
+use crate::policy::enforcer::old_state::PolicyTrust;
+use crate::policy::enforcer::participants::Participants;
+use crate::policy::enforcer::policy_rows::Scheduled;
+use crate::schema::counter::OwnCounter;
+use crate::schema::keys::{AUDIT_HEAD, SPEND_PREFIX};
+use crate::schema::records::VersionedPolicy;
+use crate::schema::rows::encode;
+use crate::wire::refusal::Refusal;
+
+/// This member's decision on a signing request.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Decision {
+    /// Sign the request. `logged` says whether its details are in the audit log.
+    Sign {
+        logged: bool,
+    },
+    /// Wait for operator approval.
+    Wait(Asked),
+    /// Wait for the signed approvals of these other members.
+    Awaits(Vec<MemberId>),
+    /// Operator approval is needed, but the coordinator has too many open approval requests.
+    Crowded,
+    /// Sign a request that was signed and logged before. The audit log only counts this repetition.
+    Repeated,
+    Refuse(Denial),
+}
+
+pub(crate) struct State {
+    /// How often a policy was set.
+    pub version: u64,
+    pub policy: Option<FullPolicy>,
+    scheduled: Option<Scheduled>,
+    policy_trust: PolicyTrust,
+    pub book: SpendBook,
+    pub head: Head,
+    pub approvals: Approvals,
+    pub counter: OwnCounter,
+    /// The highest value of the signing counter that is known to be durable.
+    pub settled: u64,
+    /// Peers that have reported this member's signing counter since startup, and whether each report applies to the
+    /// current epoch.
+    pub counter_replies: BTreeMap<MemberId, bool>,
+    refusals: LogLimits,
+    /// The latest requests whose wait for other members' approvals is in the audit log.
+    awaiting: VecDeque<[u8; 32]>,
+}
+
+impl State {
+    fn versioned(&self) -> VersionedPolicy {
+        VersionedPolicy { version: self.version, policy: self.policy.as_ref().map(|full| full.policy.clone()) }
+    }
+
+    fn wants_distinct_approver(&self) -> bool {
+        self.policy.as_ref().is_some_and(|full| full.restrictions.approvals.distinct_approver)
+    }
+
+    fn closest_rule(&self, facts: &Facts) -> Option<ClosestRule> {
+        self.policy.as_ref()?.closest_rule(facts, &self.book)
+    }
+}
+
+/// The policy enforcer of one share.
+pub struct PolicyEnforcer {
+    pub(crate) db: Arc<WalletDb>,
+    state: Mutex<State>,
+    /// Held for a whole change of the policy, which releases `state` between its steps.
+    changing_policy: Mutex<()>,
+    descriptors: DescriptorCache,
+}
+
+pub fn spend_key(request: &[u8; 32]) -> Vec<u8> {
+    [SPEND_PREFIX, request.as_slice()].concat()
+}
+
+impl fmt::Debug for PolicyEnforcer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Guard({})", self.db.path().display())
+    }
+}
+
+impl PolicyEnforcer {
+    /// Loads the stored state. An empty database yields the state of a new wallet.
+    pub fn open(db: Arc<WalletDb>, network: Network) -> Result<Self, StateError> {
+        let damaged = |error: GuardError| StateError::Guard(db.path().to_owned(), error);
+        let (version, policy) = policy_rows::read(&db, network)?;
+        let scheduled = policy_rows::read_scheduled(&db, version)?;
+        let mut book = SpendBook::default();
+        for (key, value) in db.rows_with_prefix(Family::Claims, SPEND_PREFIX)? {
+            let request = key.strip_prefix(SPEND_PREFIX).and_then(|key| <[u8; 32]>::try_from(key).ok());
+            let entry = postcard::from_bytes::<Reservation>(&value).ok();
+            let (request, entry) = request.zip(entry).ok_or_else(|| damaged(GuardError::Book))?;
+            book.insert(request, entry);
+        }
+        let head = match db.get(Family::Claims, AUDIT_HEAD)? {
+            Some(stored) => postcard::from_bytes(&stored).map_err(|_| damaged(AuditError::Missing(0).into()))?,
+            None => Head::EMPTY,
+        };
+        if let Some(last) = head.entries.checked_sub(1) {
+            let stored = db.get(Family::Audit, &audit::key(last))?;
+            let stored = stored.ok_or_else(|| damaged(AuditError::Missing(last).into()))?;
+            let (hash, _) = audit::read(last, &stored).map_err(|error| damaged(error.into()))?;
+            if hash != head.hash {
+                return Err(damaged(AuditError::Changed(last).into()));
+            }
+        }
+        let approvals = Approvals::open(&db).map_err(|error| match error {
+            crate::policy::approvals::OpenError::Store(error) => StateError::Store(error),
+            crate::policy::approvals::OpenError::Damaged => damaged(GuardError::Approval),
+        })?;
+        let counter = Self::open_counter(&db)?;
+        let settled = counter.count();
+        let (counter_replies, refusals) = (BTreeMap::new(), LogLimits::default());
+        let awaiting = VecDeque::new();
+        let state = State {
+            version,
+            policy,
+            scheduled,
+            policy_trust: PolicyTrust::read(&db)?,
+            book,
+            head,
+            approvals,
+            counter,
+            settled,
+            counter_replies,
+            refusals,
+            awaiting,
+        };
+        let enforcer = Self {
+            db,
+            state: Mutex::new(state),
+            changing_policy: Mutex::default(),
+            descriptors: DescriptorCache::default(),
+        };
+        enforcer.follow_accepted_loss()?;
+        Ok(enforcer)
+    }
+
+    pub(crate) fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock()
+    }
+
+    fn failed(&self, error: GuardError) -> StateError {
+        StateError::Guard(PathBuf::from(self.db.path()), error)
+    }
+
+    pub fn policy(&self) -> VersionedPolicy {
+        self.state().versioned()
+    }
+
+    /// The policy in force with all its settings.
+    pub fn full_policy(&self) -> Option<FullPolicy> {
+        self.state().policy.clone()
+    }
+
+    /// 0 until the operator sets a policy.
+    pub fn policy_version(&self) -> u64 {
+        self.state().version
+    }
+
+    /// The policy with its restrictions, and what counts against each of its limits' windows at a block time.
+    pub fn policy_status(&self, block_time: u64) -> (VersionedPolicy, Restrictions, BTreeMap<u64, Amount>) {
+        let state = self.state();
+        let windows = state.policy.iter().flat_map(|full| full.policy.all_limits()).map(|limit| limit.window_seconds);
+        let used = windows.map(|seconds| (seconds, state.book.used(block_time, seconds))).collect();
+        (state.versioned(), state.policy.as_ref().map(|full| full.restrictions.clone()).unwrap_or_default(), used)
+    }
+
+    /// What counts against each fee budget's window at a block time.
+    pub fn fees_used(&self, block_time: u64) -> BTreeMap<u64, Amount> {
+        let state = self.state();
+        let budgets = state.policy.iter().flat_map(|full| full.extensions.fee_budgets.values());
+        budgets.map(|budget| (budget.window_seconds, state.book.fees_used(block_time, budget.window_seconds))).collect()
+    }
+
+    /// Whether the policy requires this member's mempool to accept a transaction before it is signed.
+    pub fn wants_acceptance(&self) -> bool {
+        self.state().policy.as_ref().is_some_and(|full| full.policy.test_acceptance)
+    }
+
+    /// Whether the policy has `distinct_approver`.
+    pub fn wants_distinct_approver(&self) -> bool {
+        self.state().wants_distinct_approver()
+    }
+
+    /// Applies the policy's `cross_scheme` to a request's first input that a generated key would sign by the other scheme.
+    pub fn check_schemes(&self, crossing: Option<u32>) -> Result<(), Refusal> {
+        let setting = self.state().policy.as_ref().map(|full| full.restrictions.cross_scheme).unwrap_or_default();
+        setting.check(crossing).map_err(Refusal::Policy)
+    }
+
+    pub fn descriptor_texts(&self) -> Vec<String> {
+        self.state().policy.as_ref().map(|full| full.extensions.descriptors.clone()).unwrap_or_default()
+    }
+
+    /// The descriptors that the policy registers.
+    pub fn registered(&self, engine: &dyn ScriptEngine) -> Vec<Arc<Registered>> {
+        self.descriptors.of(engine, &self.descriptor_texts())
+    }
+
+    /// Whether [`Self::registered`] would have to derive scripts first.
+    pub fn lacks_scripts(&self) -> bool {
+        self.descriptors.lacks(&self.descriptor_texts())
+    }
+
+    /// Refuses a request whose change was recognized by a descriptor that the policy has dropped since.
+    pub(crate) fn check_registered(&self, descriptor: Option<&String>) -> Result<(), Refusal> {
+        let is_registered = descriptor.is_none_or(|text| self.descriptor_texts().contains(text));
+        if is_registered { Ok(()) } else { Err(Refusal::Policy(Denial::NoRule)) }
+    }
+
+    /// The facts of a proof: those of a message, unless the policy allows more for the same request as a transaction, as policies
+    /// for earlier releases may. That grants nothing, because a coordinator could leave the text out.
+    pub(crate) fn facts_of_proof(&self, as_message: Facts, spend: &Spend) -> Facts {
+        let state = self.state();
+        let Some(full) = state.policy.as_ref().filter(|full| !full.policy.test_acceptance) else { return as_message };
+        let as_transaction = Facts { subject: Subject::Transaction(spend.clone()), ..as_message.clone() };
+        let rank = |facts: &Facts| match full.judge(facts, &state.book) {
+            Verdict::Refuse(_) => 0,
+            Verdict::Ask { .. } => 1,
+            Verdict::Sign { .. } => 2,
+        };
+        if rank(&as_transaction) > rank(&as_message) { as_transaction } else { as_message }
+    }
+
+    /// Adds the closest rule to a denial that no rule allows a request. Only this member's own requests get the rule's figures.
+    pub(crate) fn explained(&self, denial: Denial, facts: &Facts, is_for_operator: bool) -> Denial {
+        match (denial == Denial::NoRule).then(|| self.state().closest_rule(facts)).flatten() {
+            Some(closest) if is_for_operator => closest.for_operator(),
+            Some(closest) => closest.for_coordinator(),
+            None => denial,
+        }
+    }
+
+    /// Adds an entry to a batch. An entry for something that a local user has caused names that user.
+    fn append_to(&self, batch: &mut Batch, head: &Head, entry: &Entry) -> Result<Head, StateError> {
+        let is_an_action = !matches!(entry.kind, audit::Kind::Signed | audit::Kind::Blame | audit::Kind::Fence);
+        let entry = entry.clone().by_user(caller::user().as_deref().filter(|_| is_an_action));
+        let (head, key, value) = audit::row(head, &entry).map_err(|error| self.failed(error.into()))?;
+        batch.put(Family::Audit, key, value);
+        batch.put(Family::Claims, AUDIT_HEAD, encode(&head).map_err(|error| self.failed(error))?);
+        Ok(head)
+    }
+
+    /// Tells the policy which of the transactions that were signed for these coins a block has ruled out. `spent_in_blocks`
+    /// picks from their other coins. It runs without the enforcer's lock, because it takes the ledger's.
+    pub(crate) fn compare_with_chain(
+        &self,
+        coins: &[OutPoint],
+        spent_in_blocks: impl FnOnce(&[OutPoint]) -> BTreeSet<OutPoint>,
+    ) {
+        let own = BTreeSet::from_iter(coins.iter().copied());
+        let signed = self.signed_spends(&own, None);
+        if signed.is_empty() {
+            return;
+        }
+        let others =
+            Vec::from_iter(signed.into_iter().flat_map(|spend| spend.inputs).filter(|coin| !own.contains(coin)));
+        let spent = if others.is_empty() { BTreeSet::new() } else { spent_in_blocks(&others) };
+        self.state().book.compare_with_chain(coins, |coin| spent.contains(coin) && !own.contains(coin));
+    }
+
+    /// A coin that was already signed for in other transactions, so that the request would need operator approval.
+    pub fn signed_for_others(&self, facts: &Facts) -> Option<OutPoint> {
+        let state = self.state();
+        state.policy.as_ref()?.policy.signed_for_others(facts, &state.book)
+    }
+
+    /// Ends a signing attempt and frees its reservation, unless a partial signature was released.
+    pub(crate) fn cancel_reservation(&self, request: &[u8; 32]) {
+        self.state().book.let_go(request);
+    }
+
+    /// The final check before a partial signature is released, run for one request at a time. The current policy must
+    /// allow the request, given everything released in the meantime.
+    /// The reservation becomes permanent and is durable on return.
+    /// Returns whether there was one, and so all earlier writes are durable too.
+    pub(crate) fn release(
+        &self,
+        facts: &Facts,
+        who: &Participants,
+        now: u64,
+        entry: Option<&Entry>,
+    ) -> Result<bool, Refusal> {
+        let mut state = self.state();
+        check_still_allowed(&state, facts, who, now)?;
+        let storage = |error: StateError| Refusal::Storage(error.to_string());
+        let is_reserved = self.write_release(&mut state, facts, entry).map_err(storage)?;
+        drop(state);
+        if is_reserved {
+            self.sync().map_err(storage)?;
+        }
+        Ok(is_reserved)
+    }
+
+    /// Writes the reservation and audit entry of a release. Returns true if something was reserved.
+    fn write_release(&self, state: &mut State, facts: &Facts, entry: Option<&Entry>) -> Result<bool, StateError> {
+        let mut batch = Batch::new();
+        let reserved = reserve(state, facts);
+        if let Some((reservation, memory_seconds)) = &reserved {
+            for old in state.book.forget_before(reservation.block_time.saturating_sub(*memory_seconds)) {
+                batch.delete(Family::Claims, spend_key(&old));
+            }
+            let stored = encode(reservation).map_err(|error| self.failed(error))?;
+            batch.put(Family::Claims, spend_key(&facts.request), stored);
+        }
+        let head = entry.map_or(Ok(state.head), |entry| self.append_to(&mut batch, &state.head, entry))?;
+        let is_reserved = reserved.is_some();
+        let mut counter = state.counter.clone();
+        if is_reserved {
+            // Increment the signing counter, so that a rollback to before this reservation is detectable.
+            counter = counter.next();
+            batch.put(
+                Family::Claims,
+                crate::schema::keys::OWN_COUNTER,
+                encode(&counter).map_err(|error| self.failed(error))?,
+            );
+        }
+        self.db.write(&batch, Sync::No)?;
+        (state.head, state.counter) = (head, counter);
+        if let Some((reservation, _)) = reserved {
+            state.book.insert(facts.request, reservation);
+        }
+        Ok(is_reserved)
+    }
+
+    /// Whether a partial signature for this request has left, and still counts against the limits.
+    pub fn has_released(&self, request: &[u8; 32]) -> bool {
+        self.state().book.has_left(request)
+    }
+
+    /// A copy of this member's signing counter.
+    pub fn own_counter(&self) -> OwnCounter {
+        self.state().counter.clone()
+    }
+
+    /// Makes every decision so far durable.
+    pub fn sync(&self) -> Result<(), StateError> {
+        let count = self.state().counter.count();
+        self.db.sync()?;
+        let mut state = self.state();
+        state.settled = state.settled.max(count);
+        Ok(())
+    }
+
+    /// Makes the decisions up to `count` durable, unless they already are.
+    pub fn sync_up_to(&self, count: u64) -> Result<(), StateError> {
+        if self.synced_count() < count { self.sync() } else { Ok(()) }
+    }
+
+    /// The current value of this member's signing counter.
+    pub fn count(&self) -> u64 {
+        self.state().counter.count()
+    }
+
+    /// The durable value of this member's signing counter.
+    pub fn synced_count(&self) -> u64 {
+        self.state().settled
+    }
+
+    /// Appends an audit entry. It becomes durable with the next sync.
+    pub fn log(&self, entry: &Entry) -> Result<(), StateError> {
+        let mut state = self.state();
+        let mut batch = Batch::new();
+        let head = self.append_to(&mut batch, &state.head, entry)?;
+        self.db.write(&batch, Sync::No)?;
+        state.head = head;
+        Ok(())
+    }
+
+    /// Appends a refusal to the audit log, subject to the requesting member's rate limit.
+    pub fn log_refusal(&self, mut entry: Entry, refusal: &Refusal) -> Result<(), StateError> {
+        entry.set_outcome("refuse");
+        add_reason(&mut entry, &refusal.to_string());
+        self.log_rate_limited(entry)
+    }
+
+    /// Appends any other outcome of an unsigned request to the audit log, under the rate limit for refusals.
+    pub fn log_rate_limited(&self, mut entry: Entry) -> Result<(), StateError> {
+        let admitted = self.state().refusals.admit(Decided::Refused, &mut entry, Instant::now());
+        if admitted { self.log(&entry) } else { Ok(()) }
+    }
+
+    /// Durably writes a decision of the operator together with its audit entry. The signing counter counts it, so that a rollback
+    /// to before the decision is detectable.
+    pub(crate) fn write_answer(&self, state: &mut State, mut batch: Batch, entry: &Entry) -> Result<(), StateError> {
+        let head = self.append_to(&mut batch, &state.head, entry)?;
+        self.write_counted_in(state, batch)?;
+        state.head = head;
+        Ok(())
+    }
+
+    /// Durably writes a question for the operator together with its audit entry.
+    fn write_question(&self, state: &mut State, mut batch: Batch, entry: &Entry) -> Result<(), StateError> {
+        let head = self.append_to(&mut batch, &state.head, entry)?;
+        self.db.write(&batch, Sync::Yes)?;
+        state.head = head;
+        Ok(())
+    }
+
+    pub fn head(&self) -> Head {
+        self.state().head
+    }
+
+    /// Up to `count` audit entries with their numbers and hashes, oldest first, ending `skip` entries before the
+    /// latest.
+    pub fn entries(&self, count: u64, skip: u64) -> Result<Vec<(u64, [u8; 32], Entry)>, StateError> {
+        let end = self.head().entries.saturating_sub(skip);
+        let begin = end.saturating_sub(count);
+        (begin..end).map(|number| self.entry(number).map(|(hash, entry)| (number, hash, entry))).collect()
+    }
+
+    fn entry(&self, number: u64) -> Result<([u8; 32], Entry), StateError> {
+        let stored = self.db.get(Family::Audit, &audit::key(number))?;
+        let stored = stored.ok_or_else(|| self.failed(AuditError::Missing(number).into()))?;
+        audit::read(number, &stored).map_err(|error| self.failed(error.into()))
+    }
+
+    /// Verifies the whole audit log. The outer error is a database failure.
+    pub fn verify(&self) -> Result<(Head, Result<(), AuditError>), StateError> {
+        // Signing continues meanwhile. Entries added after this point are left to a later verification.
+        let head = self.head();
+        Ok((head, self.follow(&head)?))
+    }
+
+    /// Verifies the hash chain one entry at a time, because the log may not fit in memory.
+    fn follow(&self, head: &Head) -> Result<Result<(), AuditError>, StateError> {
+        let (mut at, mut seen) = (Head::EMPTY, 0_u64);
+        for row in self.db.each(Family::Audit)? {
+            let (key, value) = row?;
+            seen += 1;
+            if at.entries < head.entries {
+                match audit::follow(&at, &key, &value) {
+                    Ok(next) => at = next,
+                    Err(error) => return Ok(Err(error)),
+                }
+            }
+        }
+        // The only rows allowed beyond the head are those appended during verification.
+        let (found, now) = (seen, self.head().entries);
+        if found > now {
+            return Ok(Err(AuditError::End { found, expected: now }));
+        }
+        Ok(audit::verify_end(&at, head))
+    }
+}
+
+/// The reservation to record for a signed request, and its retention in seconds. `None` if no policy check would use
+/// it.
+fn reserve(state: &State, facts: &Facts) -> Option<(Reservation, u64)> {
+    let memory_seconds = state.policy.as_ref()?.memory_seconds()?;
+    Some((state.book.with_known(&facts.request, Reservation::of(facts)?), memory_seconds))
+}
+
+fn add_reason(entry: &mut Entry, reason: &str) {
+    if !entry.detail.is_empty() {
+        entry.detail.push_str("; ");
+    }
+    entry.detail.push_str(reason);
+}

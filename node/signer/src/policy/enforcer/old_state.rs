@@ -1,0 +1,97 @@
+//! What the enforcer stops trusting when its database may be older than the operator's decisions.
+//!
+//! Stored approvals are dropped, because a rejection may have followed them. Rejections stay. If there is evidence of lost writes,
+//! from a detected rollback or from `ACCEPT_LOSS`, the policy may have been tightened since. It is then unconfirmed: every request
+//! that it allows goes to the operator. Policies are private, and a thief could replay an old one, so no other member can supply it.
+
+use tss_wallet::store::{Batch, LOSS_ACCEPTED_KEY, Sync};
+use tss_wallet::{Family, WalletDb};
+
+use crate::error::state::StateError;
+use crate::policy::enforcer::{PolicyEnforcer, State};
+use crate::schema::approval::{Answer, Approval};
+use crate::schema::keys::{APPROVAL_PREFIX, POLICY_UNCONFIRMED};
+
+/// Whether the policy in force is known to be the operator's latest.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum PolicyTrust {
+    /// It was read from the database, and nothing speaks against it.
+    Stored,
+    Unconfirmed,
+    /// The operator has set or confirmed it since the database was opened, and so after any writes that were lost.
+    Confirmed,
+}
+
+impl PolicyTrust {
+    pub(super) fn read(db: &WalletDb) -> Result<Self, StateError> {
+        Ok(db.get(Family::Claims, POLICY_UNCONFIRMED)?.map_or(Self::Stored, |_| Self::Unconfirmed))
+    }
+}
+
+/// Durably deletes the approvals in the database of a backup that is being restored.
+pub fn drop_approvals(db: &WalletDb) -> Result<(), StateError> {
+    let mut batch = Batch::new();
+    if delete_approvals(db, &mut batch)? {
+        db.write(&batch, Sync::Yes)?;
+    }
+    Ok(())
+}
+
+fn is_approved(row: &Approval) -> bool {
+    row.answer == Some(Answer::Approved)
+}
+
+/// Returns whether there are any.
+fn delete_approvals(db: &WalletDb, batch: &mut Batch) -> Result<bool, StateError> {
+    let mut rows = db.rows_with_prefix(Family::Claims, APPROVAL_PREFIX)?;
+    rows.retain(|(_, row)| Approval::from_row(row).as_ref().is_some_and(is_approved));
+    for (key, _) in &rows {
+        batch.delete(Family::Claims, key.as_slice());
+    }
+    Ok(!rows.is_empty())
+}
+
+impl PolicyEnforcer {
+    /// Whether writes were lost, and the operator has not confirmed the policy since.
+    pub(crate) fn is_policy_unconfirmed(&self) -> bool {
+        self.state().policy_trust == PolicyTrust::Unconfirmed
+    }
+
+    /// Records that the policy in force is what the operator wants.
+    pub fn confirm_policy(&self, now: u64) -> Result<(), StateError> {
+        if self.is_policy_unconfirmed() {
+            let mut batch = Batch::new();
+            batch.delete(Family::Claims, POLICY_UNCONFIRMED);
+            self.write_audited(batch, now, "confirmed", format!("version {}", self.policy_version()))?;
+        }
+        self.state().policy_trust = PolicyTrust::Confirmed;
+        Ok(())
+    }
+
+    /// Takes over the store's note that it was opened without its latest writes.
+    pub(super) fn follow_accepted_loss(&self) -> Result<(), StateError> {
+        if self.db.get(Family::Keys, LOSS_ACCEPTED_KEY)?.is_none() {
+            return Ok(());
+        }
+        let mut batch = Batch::new();
+        batch.delete(Family::Keys, LOSS_ACCEPTED_KEY);
+        self.write_with_loss(&mut self.state(), batch)
+    }
+
+    /// Durably writes a batch that records lost writes, together with their consequences.
+    pub(super) fn write_with_loss(&self, state: &mut State, mut batch: Batch) -> Result<(), StateError> {
+        delete_approvals(&self.db, &mut batch)?;
+        let is_in_doubt = state.policy_trust == PolicyTrust::Stored;
+        if is_in_doubt {
+            batch.put(Family::Claims, POLICY_UNCONFIRMED, Vec::new());
+        }
+        self.db.write(&batch, Sync::Yes)?;
+        let approvals = &mut state.approvals;
+        approvals.all.retain(|_, row| !is_approved(row));
+        approvals.last_asked.retain(|request, _| approvals.all.contains_key(request));
+        if is_in_doubt {
+            state.policy_trust = PolicyTrust::Unconfirmed;
+        }
+        Ok(())
+    }
+}

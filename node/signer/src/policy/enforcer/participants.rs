@@ -1,0 +1,103 @@
+//! The members and users behind a request, and what the policy's approval settings make of them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tss_wallet::MemberId;
+use tss_wallet::policy::{ApprovalRules, Denial};
+
+use crate::schema::approval::Concern;
+use crate::wire::approval::COOKIE_USER;
+use crate::wire::refusal::peer_name;
+
+/// Who has asked for a request and who has approved it, as far as this member knows.
+#[derive(Debug, Clone)]
+pub(crate) struct Participants {
+    pub me: MemberId,
+    /// The member on which the request was made. It is the coordinator, unless it has delegated the request.
+    pub origin: MemberId,
+    /// The RPC user who made the request there.
+    pub user: Option<String>,
+    /// The members that can approve: those of the roster that are not suspended here.
+    pub eligible: BTreeSet<MemberId>,
+    /// The other members whose signed approvals were verified, each with the user who approved.
+    pub approvals: BTreeMap<MemberId, Option<String>>,
+    /// False if the coordinator runs a release without signed approvals.
+    pub can_collect: bool,
+    /// The users whose approvals the other members have published. `None` if all members share one operator.
+    pub other_approvers: Option<BTreeSet<String>>,
+    /// The reasons to ask the operator that the request's record gives.
+    pub concerns: Vec<Concern>,
+}
+
+impl Participants {
+    /// A request of `origin` that names no user and has no approvals.
+    pub fn new(me: MemberId, origin: MemberId) -> Self {
+        Self {
+            me,
+            origin,
+            user: None,
+            eligible: BTreeSet::new(),
+            approvals: BTreeMap::new(),
+            can_collect: true,
+            other_approvers: Some(BTreeSet::new()),
+            concerns: Vec::new(),
+        }
+    }
+
+    /// The name under which the user who asked would be known on `member`. Equal names are one person on every member, except
+    /// for the cookie user.
+    pub(crate) fn user_on(&self, member: &MemberId) -> Option<&str> {
+        self.user.as_deref().filter(|user| *member == self.origin || *user != COOKIE_USER)
+    }
+
+    /// Whether a user has approved on another member than this one.
+    pub(super) fn has_approved_elsewhere(&self, user: &str) -> bool {
+        self.other_approvers.iter().flatten().any(|other| other == user)
+            || self.gave_approval(user, |other| *other != self.me)
+    }
+
+    /// Whether a user has given the signed approval of one of these members.
+    fn gave_approval(&self, user: &str, is_among: impl Fn(&MemberId) -> bool) -> bool {
+        let is_one_person = self.other_approvers.is_some() && user != COOKIE_USER;
+        is_one_person && self.approvals.iter().any(|(member, by)| is_among(member) && by.as_deref() == Some(user))
+    }
+
+    /// Those of `required` whose approvals are still to come.
+    pub(super) fn lacking(&self, required: &BTreeSet<MemberId>) -> Vec<MemberId> {
+        required.iter().filter(|member| !self.approvals.contains_key(member)).copied().collect()
+    }
+
+    /// Why waiting for the approval of another member would be in vain, if it would.
+    pub(super) fn obstacle(
+        &self,
+        rules: &ApprovalRules,
+        member: &MemberId,
+        required: &BTreeSet<MemberId>,
+    ) -> Option<Denial> {
+        let approver = self.approvals.get(member).and_then(Option::as_deref);
+        let why = if !self.eligible.contains(member) {
+            ", which is suspended there or no longer a member".to_owned()
+        } else if !self.can_collect {
+            " (upgrade Keyless on the member that asks, so that it collects approvals)".to_owned()
+        } else {
+            let user = approver.filter(|_| rules.distinct_approver)?;
+            if self.user_on(member) == Some(user) {
+                format!(" by another user than \"{user}\", who made the request")
+            } else if self.gave_approval(user, |other| other != member && required.contains(other)) {
+                format!(" by another user than \"{user}\", who has also approved it on another member")
+            } else {
+                return None;
+            }
+        };
+        Some(Denial::approval(&format!("{}{why}", peer_name(member))))
+    }
+
+    /// The approvals of `required`, for the audit log.
+    pub(super) fn describe(&self, required: &BTreeSet<MemberId>) -> String {
+        let one = |member: &MemberId| match self.approvals.get(member).and_then(Option::as_deref) {
+            Some(user) => format!("{} (user \"{user}\")", peer_name(member)),
+            None => peer_name(member),
+        };
+        required.iter().map(one).collect::<Vec<_>>().join(", ")
+    }
+}

@@ -1,0 +1,420 @@
+//! The part of a wallet's state that a reshare replaces: the public keys, the share, and what holds for one epoch only.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Deref;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use tss_wallet::keys::ImportedKeys;
+use tss_wallet::sign::any_key::{AnyKeyItem, count_ecdsa};
+use tss_wallet::store::{Ban, Batch, Sync};
+use tss_wallet::{
+    EcdsaModes, Epoch, Family, KeyShare, MemberId, PartyIndex, PublicKeys, Roster, ShareStore, WalletDb, WalletId,
+};
+
+use crate::error::state::StateError;
+use crate::schema::keys::RESTORED;
+use crate::share::key::CertifiedShare;
+use crate::share::nonces::Nonces;
+use crate::share::sealed::SealedShare;
+use crate::state::replica::Replica;
+use crate::state::rosters::{self, Departed};
+use crate::state::standby::Standby;
+use crate::state::suspensions::Suspension;
+use crate::state::wallet::WalletSigner;
+use crate::wire::counter::CounterValue;
+use crate::wire::refusal::{Refusal, peer_name};
+
+/// One wallet of this member in one epoch. It dereferences to the state that all epochs of the wallet share.
+pub struct EpochSigner {
+    lasting: Arc<WalletSigner>,
+    public: Arc<PublicKeys>,
+    imported: Arc<ImportedKeys>,
+    me: PartyIndex,
+    secret: SealedShare,
+    standby: Standby,
+    /// The share was restored from a backup, and other members have not yet confirmed its epoch.
+    unconfirmed: AtomicBool,
+    /// The quorum has continued without this member.
+    out: AtomicBool,
+}
+
+impl Deref for EpochSigner {
+    type Target = WalletSigner;
+
+    fn deref(&self) -> &WalletSigner {
+        &self.lasting
+    }
+}
+
+impl AsRef<Self> for EpochSigner {
+    fn as_ref(&self) -> &Self {
+        self
+    }
+}
+
+impl EpochSigner {
+    /// Opens the share in a wallet directory whose database is open. Also returns the result of `open_replica`.
+    pub fn open<R: Replica>(
+        name: &str,
+        dir: &Path,
+        db: &Arc<WalletDb>,
+        seal_key: &Path,
+        me: MemberId,
+        open_replica: impl FnOnce(WalletId) -> Result<R, StateError>,
+    ) -> Result<(Self, Arc<R>), StateError> {
+        let damaged = |what| StateError::Damaged(dir.to_owned(), what);
+        let store = ShareStore::new(Arc::clone(db), me);
+        let secret = SealedShare::open(&store, db, seal_key)?;
+        let (public, imported) = match secret.share() {
+            Some(share) => (Arc::clone(share.public()), Arc::clone(share.imported())),
+            None => {
+                (Arc::new(store.public()?.ok_or_else(|| damaged("it holds no share"))?), Arc::new(store.imported()?))
+            }
+        };
+        let index = public.roster.index_of(&me).ok_or_else(|| damaged("its share is another member's"))?;
+        let replica = Arc::new(open_replica(public.wallet)?);
+        let lasting = Arc::new(WalletSigner::open(name, dir, Arc::clone(db), store, me, replica.clone(), &public)?);
+        rosters::note_roster(lasting.db(), &public)?;
+        let unconfirmed = lasting.db().get(Family::Claims, RESTORED)?.is_some();
+        if unconfirmed {
+            lasting.freezes().begin_recovery();
+        }
+        Ok((Self::new(lasting, public, imported, index, secret, unconfirmed), replica))
+    }
+
+    fn new(
+        lasting: Arc<WalletSigner>,
+        public: Arc<PublicKeys>,
+        imported: Arc<ImportedKeys>,
+        me: PartyIndex,
+        secret: SealedShare,
+        unconfirmed: bool,
+    ) -> Self {
+        Self {
+            lasting,
+            public,
+            imported,
+            me,
+            secret,
+            standby: Standby::default(),
+            unconfirmed: AtomicBool::new(unconfirmed),
+            out: AtomicBool::new(false),
+        }
+    }
+
+    /// The state of the next epoch, whose share is already stored. It must take effect even if the disk has failed since.
+    pub fn renewed(&self, CertifiedShare(share): CertifiedShare) -> Self {
+        let (public, imported, me) = (Arc::clone(share.public()), Arc::clone(share.imported()), share.me());
+        // A share that the others have just dealt needs no confirmation.
+        let recorded = self.confirm().and_then(|()| rosters::note_roster(self.db(), &public));
+        let pruned = self.removals().update(|removals| removals.enter(&(&*public).into()));
+        if let Err(error) = recorded.and(pruned) {
+            tracing::warn!(wallet = self.name(), %error, "the new epoch is in force, but its records are incomplete");
+        }
+        self.warn_of_departed(&public.roster);
+        let next = Self::new(Arc::clone(&self.lasting), public, imported, me, self.secret.renewed(share), false);
+        Self { standby: self.standby.renewed(), ..next }
+    }
+
+    /// Logs the former members that a change of membership leaves able to sign.
+    fn warn_of_departed(&self, now: &Roster) {
+        if *now == self.public.roster {
+            return;
+        }
+        match self.departed(now) {
+            Ok(None) => {}
+            Ok(Some(departed)) => tracing::warn!(wallet = self.name(), "{departed}"),
+            Err(error) => tracing::warn!(
+                wallet = self.name(),
+                %error,
+                "former members' old shares could not be checked; they may still be able to sign"
+            ),
+        }
+    }
+
+    pub fn secret(&self) -> &SealedShare {
+        &self.secret
+    }
+
+    pub fn standby(&self) -> &Standby {
+        &self.standby
+    }
+
+    /// The key share, or `None` while it is locked.
+    pub(crate) fn share(&self) -> Option<Arc<KeyShare>> {
+        self.secret.share()
+    }
+
+    /// Whether the share needs its passphrase before it can be used.
+    pub fn is_locked(&self) -> bool {
+        self.share().is_none()
+    }
+
+    /// The ECDSA protocols that the share runs, or `None` while it is locked.
+    pub fn ecdsa_modes(&self) -> Option<EcdsaModes> {
+        self.share().map(|share| share.ecdsa_modes())
+    }
+
+    /// Refuses unless the share is usable, and none of these members is suspended or removed.
+    pub fn check_ready(&self, members: &[MemberId]) -> Result<(), Refusal> {
+        if self.is_locked() {
+            return Err(Refusal::Locked);
+        }
+        self.check_confirmed()?;
+        self.check_up_to_date()?;
+        self.check_participants(members)
+    }
+
+    /// Refuses while a restored share awaits confirmation: its epoch may have ended since the backup.
+    pub(crate) fn check_confirmed(&self) -> Result<(), Refusal> {
+        if self.is_unconfirmed() { Err(Refusal::Restored) } else { Ok(()) }
+    }
+
+    /// Refuses until t−1 peers have reported this member's signing counter since the start. Only they can reveal a rollback.
+    pub fn check_compared(&self) -> Result<(), Refusal> {
+        let needed = usize::from(self.threshold()).saturating_sub(1);
+        if self.enforcer().comparisons() >= needed {
+            return Ok(());
+        }
+        Err(if self.is_incomparable() { Refusal::NotComparable } else { Refusal::NotCompared })
+    }
+
+    /// Refuses ECDSA items if this member has banned one of the signers.
+    pub fn check_not_banned(&self, signers: &[PartyIndex], items: &[AnyKeyItem]) -> Result<(), Refusal> {
+        let banned = self.bans();
+        match signers.iter().find(|party| banned.contains(party)) {
+            Some(party) if count_ecdsa(items) > 0 => Err(Refusal::Excluded(u16::from(party.get()))),
+            _ => Ok(()),
+        }
+    }
+
+    /// The durable value of this member's signing counter.
+    pub fn synced_counter(&self) -> CounterValue {
+        let state = self.enforcer().state();
+        CounterValue {
+            epoch: self.epoch(),
+            count: state.settled,
+            run: state.counter.run_at(state.settled).unwrap_or(0),
+        }
+    }
+
+    /// Notes that a peer has reported a counter of this member that reveals no rollback.
+    pub fn note_compared(&self, peer: MemberId, reported: CounterValue) {
+        // A peer that stores a counter from a later epoch has retained none from this epoch.
+        self.enforcer().state().counter_replies.insert(peer, reported.epoch <= self.epoch());
+    }
+
+    /// The members with these indexes.
+    pub fn members_of(&self, parties: &[PartyIndex]) -> Vec<MemberId> {
+        parties.iter().filter_map(|party| self.public.roster.member(*party).copied()).collect()
+    }
+
+    pub fn set_out(&self, out: bool) {
+        self.out.store(out, Ordering::Relaxed);
+    }
+
+    /// Whether the quorum has moved to an epoch without this member.
+    pub fn is_out(&self) -> bool {
+        self.out.load(Ordering::Relaxed)
+    }
+
+    /// The nonces of one-round signatures.
+    pub fn nonces(&self) -> &Nonces {
+        self.secret.nonces()
+    }
+
+    /// Suspends a member for a reason, or with `None` resumes it. Durable on return.
+    pub fn set_suspension(&self, member: MemberId, reason: Option<&str>) -> Result<(), StateError> {
+        self.suspensions().set(member, reason)?;
+        if reason.is_none() {
+            self.standby.dismiss(&member, self.known_suspensions());
+            return Ok(());
+        }
+        if self.index_of(&member) == Some(self.me) {
+            self.nonces().clear()
+        } else {
+            self.nonces().forget(&member)
+        }
+        self.leases().forget_reports()
+    }
+
+    /// The members of this roster that a later epoch has removed, each with that epoch. This member may be among them.
+    pub fn removed(&self) -> BTreeMap<MemberId, Epoch> {
+        self.removals().for_share(&self.public).removed()
+    }
+
+    /// Whether a peer is in this roster and not known to have been removed since.
+    pub fn is_member(&self, peer: &MemberId) -> bool {
+        self.index_of(peer).is_some() && !self.removed().contains_key(peer)
+    }
+
+    /// The members that this one does not work with, because they are suspended here or were removed.
+    pub fn excluded(&self) -> BTreeSet<MemberId> {
+        self.suspended().into_iter().chain(self.removed().into_keys()).collect()
+    }
+
+    /// Refuses if one of these members is excluded.
+    pub fn check_participants(&self, members: &[MemberId]) -> Result<(), Refusal> {
+        let suspended = self.suspended();
+        if let Some(member) = members.iter().find(|member| suspended.contains(member)) {
+            return Err(Refusal::Suspended(peer_name(member)));
+        }
+        let refused = self.removals().for_share(&self.public).refused(members);
+        refused.map_or(Ok(()), |member| Err(Refusal::NoMember(peer_name(&member))))
+    }
+
+    /// While `-standby` holds this share: the members that have yet to confirm its epoch and send their facts.
+    pub fn standby_awaits(&self) -> Option<BTreeSet<MemberId>> {
+        let confirmed = self.standby.confirmations()?;
+        Some(&(&self.other_holders() - &self.suspended()) - &confirmed)
+    }
+
+    /// While `-standby` holds this share: the other members' suspensions that the operator has yet to answer.
+    pub fn unanswered_suspensions(&self) -> Vec<Suspension> {
+        self.standby.unanswered(self.known_suspensions(), &self.suspended())
+    }
+
+    /// Whether a suspension of this peer has any effect: it is or was a member, or its freeze of a successor has arrived.
+    pub fn is_suspendable(&self, peer: &MemberId) -> bool {
+        self.is_or_was_member(peer) || self.freezes().record().latest(peer) > 0
+    }
+
+    /// Whether a peer is a member, or a former one whose facts this member keeps.
+    pub fn is_or_was_member(&self, peer: &MemberId) -> bool {
+        self.index_of(peer).is_some() || self.replica().authors().contains(peer)
+    }
+
+    /// The members, this one included, whose operators are known to have suspended `member`.
+    pub fn suspended_by(&self, member: &MemberId) -> Vec<MemberId> {
+        let suspensions = self.known_suspensions().into_iter();
+        suspensions.filter(|suspension| suspension.member == *member).map(|suspension| suspension.by).collect()
+    }
+
+    /// The suspensions by this operator, and those that the other members report.
+    pub fn known_suspensions(&self) -> Vec<Suspension> {
+        self.suspensions().known(self.replica(), &self.public.roster, self.me)
+    }
+
+    /// Former members that can still sign, and the member whose record of an old roster shows it.
+    pub fn known_departed(&self, me: &MemberId) -> Result<Option<(Departed, MemberId)>, StateError> {
+        rosters::known_departed(self.db(), self.replica(), &self.public, me)
+    }
+
+    /// Members of this epoch that this one does not sign ECDSA with.
+    pub fn bans(&self) -> BTreeSet<PartyIndex> {
+        let banned = self.members().iter().filter(|member| self.pair_bans().applies(member, self.epoch()));
+        banned.filter_map(|member| self.index_of(member)).collect()
+    }
+
+    /// Bans a member until the pairwise state is set up again and the operator lifts the ban. The ban takes effect even
+    /// if it could not be stored.
+    pub fn ban(&self, party: PartyIndex, reason: String, now: u64) -> Result<(), StateError> {
+        let member = self.public().roster.member(party).copied();
+        let member = member.ok_or_else(|| StateError::Damaged(self.dir().to_owned(), "a ban of no member"))?;
+        self.pair_bans().keep_ban(Ban { member, epoch: self.epoch(), time_seconds: now, reason })
+    }
+
+    /// Whether this share was restored from a backup and waits for others to confirm its epoch.
+    pub fn is_unconfirmed(&self) -> bool {
+        self.unconfirmed.load(Ordering::Relaxed)
+    }
+
+    /// Marks a restored share as confirmed.
+    pub fn confirm(&self) -> Result<(), StateError> {
+        if self.is_unconfirmed() {
+            let mut batch = Batch::new();
+            batch.delete(Family::Claims, RESTORED);
+            self.db().write(&batch, Sync::Yes)?;
+            self.unconfirmed.store(false, Ordering::Relaxed);
+        }
+        Ok(())
+    }
+
+    /// Why this member refuses to take part in anything, if it does.
+    pub fn own_refusal(&self, me: &MemberId) -> Option<Refusal> {
+        // A partial signature needs a write, which would fail. An approval that is already stored needs none.
+        if let Some(damage) = self.db().write_failure().filter(|failure| failure.is_damage()) {
+            return Some(Refusal::Storage(damage.to_string()));
+        }
+        if self.suspended().contains(me) {
+            return Some(Refusal::Suspended("its own share".to_owned()));
+        }
+        self.check_confirmed().and_then(|()| self.check_up_to_date()).err()
+    }
+
+    /// Refuses while the wallet is frozen here. It is no part of [`Self::own_refusal`], because removing a thief takes a reshare.
+    pub fn check_not_frozen(&self) -> Result<(), Refusal> {
+        if self.freezes().is_frozen() { Err(Refusal::Frozen) } else { Ok(()) }
+    }
+
+    /// Whether the rollback check cannot finish, because the members that have answered know this one only from a later epoch.
+    pub fn is_incomparable(&self) -> bool {
+        let (guard, needed) = (self.enforcer(), usize::from(self.threshold()).saturating_sub(1));
+        let has_answers = guard.state().counter_replies.len() >= needed;
+        has_answers && guard.comparisons() < needed && guard.outlives(self.epoch()).is_some()
+    }
+
+    /// Refuses if this member has signed more than it has a record of, or is a standby that may have missed an epoch or a theft.
+    pub fn check_up_to_date(&self) -> Result<(), Refusal> {
+        if self.enforcer().awaits_operator(self.epoch()) {
+            return Err(Refusal::NeedsOperator);
+        }
+        // Before the rollback, because a rolled-back member may still deal.
+        if self.standby.is_held() {
+            return Err(Refusal::NotCompared);
+        }
+        if self.is_rolled_back() { Err(Refusal::RolledBack) } else { Ok(()) }
+    }
+
+    /// Whether this member was rolled back and has not received a new share since.
+    pub fn is_rolled_back(&self) -> bool {
+        self.enforcer().is_rolled_back(self.epoch())
+    }
+
+    pub fn public(&self) -> &Arc<PublicKeys> {
+        &self.public
+    }
+
+    /// The public half of the imported keys. Also available while the share is locked.
+    pub fn imported(&self) -> Arc<ImportedKeys> {
+        Arc::clone(&self.imported)
+    }
+
+    pub fn wallet(&self) -> WalletId {
+        self.public().wallet
+    }
+
+    pub fn epoch(&self) -> Epoch {
+        self.public().epoch
+    }
+
+    pub fn me(&self) -> PartyIndex {
+        self.me
+    }
+
+    pub fn threshold(&self) -> u8 {
+        self.public().roster.threshold()
+    }
+
+    pub fn members(&self) -> &[MemberId] {
+        self.public().roster.members()
+    }
+
+    /// All members but this one.
+    pub fn others(&self) -> impl Iterator<Item = MemberId> + '_ {
+        let me = self.public().roster.member(self.me()).copied();
+        self.members().iter().copied().filter(move |member| Some(*member) != me)
+    }
+
+    /// The other members that were dealt a share of this epoch.
+    pub fn other_holders(&self) -> BTreeSet<MemberId> {
+        let others = self.public.holders().filter(|party| *party != self.me);
+        others.filter_map(|party| self.public.roster.member(party).copied()).collect()
+    }
+
+    pub fn index_of(&self, member: &MemberId) -> Option<PartyIndex> {
+        self.public().roster.index_of(member)
+    }
+}

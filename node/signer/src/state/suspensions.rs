@@ -1,0 +1,141 @@
+//! Members suspended by operators. Only the local operator's suspensions are enforced. Those reported by other members
+//! are warnings, because a malicious member could otherwise use them to stop everyone. Only a standby waits for an answer to them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use tss_wallet::store::{Batch, StoreError};
+use tss_wallet::{Family, MemberId, PartyIndex, Roster, WalletDb};
+
+use crate::error::state::StateError;
+use crate::policy::enforcer::PolicyEnforcer;
+use crate::schema::keys::SUSPENDED_PREFIX;
+use crate::state::replica::{Replica, reports};
+use crate::wire::warnings::{SuspensionList, shortened};
+
+/// One operator's suspension of one member.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Suspension {
+    pub member: MemberId,
+    pub by: MemberId,
+    /// Members without replicated facts do not send it.
+    pub reason: Option<String>,
+}
+
+/// The suspensions that another member has sent in a message, as members without replicated facts do.
+#[derive(Default)]
+struct Reported {
+    /// The length of the reporter's audit log at the time. Reports with a smaller length are stale and ignored.
+    entries: u64,
+    members: BTreeSet<MemberId>,
+}
+
+#[derive(Default)]
+struct Table {
+    /// The members suspended by the local operator, each with the reason.
+    own: BTreeMap<MemberId, String>,
+    reported: BTreeMap<MemberId, Reported>,
+    /// The other members' suspensions that the log has named: by whom, and of whom.
+    logged: BTreeSet<(MemberId, MemberId)>,
+}
+
+impl Table {
+    /// Loads the local suspensions; `None` if a row is unreadable. Other members resend their messages when they
+    /// connect.
+    pub(crate) fn open(db: &WalletDb) -> Result<Option<Self>, StoreError> {
+        let row = |(key, reason): (Vec<u8>, Vec<u8>)| {
+            let member = <[u8; 32]>::try_from(key.strip_prefix(SUSPENDED_PREFIX)?).ok()?;
+            Some((MemberId(member), String::from_utf8_lossy(&reason).into_owned()))
+        };
+        let rows = db.rows_with_prefix(Family::Claims, SUSPENDED_PREFIX)?;
+        let own: Option<_> = rows.into_iter().map(row).collect();
+        Ok(own.map(|own| Self { own, ..Self::default() }))
+    }
+}
+
+/// The suspensions of one wallet.
+pub struct Suspensions {
+    guard: Arc<PolicyEnforcer>,
+    table: Mutex<Table>,
+}
+
+impl Suspensions {
+    pub(crate) fn open(db: &WalletDb, dir: &Path, guard: &Arc<PolicyEnforcer>) -> Result<Self, StateError> {
+        let table =
+            Table::open(db)?.ok_or_else(|| StateError::Damaged(dir.to_owned(), "a suspension cannot be read"))?;
+        Ok(Self { guard: Arc::clone(guard), table: Mutex::new(table) })
+    }
+
+    /// Suspends a member for a reason, or with `None` resumes it. Durable on return.
+    pub(crate) fn set(&self, member: MemberId, reason: Option<&str>) -> Result<(), StateError> {
+        let mut table = self.table.lock();
+        let key = [SUSPENDED_PREFIX, member.as_bytes().as_slice()].concat();
+        let mut batch = Batch::new();
+        match reason {
+            Some(reason) => batch.put(Family::Claims, key, reason.as_bytes()),
+            None => batch.delete(Family::Claims, key),
+        };
+        self.guard.write_counted(batch)?;
+        match reason {
+            Some(reason) => table.own.insert(member, reason.to_owned()),
+            None => table.own.remove(&member),
+        };
+        Ok(())
+    }
+
+    /// Returns the members suspended by the local operator. This member joins no session with them; if it is suspended
+    /// itself, its own share is not used.
+    pub fn suspended(&self) -> BTreeSet<MemberId> {
+        self.table.lock().own.keys().copied().collect()
+    }
+
+    /// Why the local operator has suspended a member, if it has.
+    pub fn reason(&self, member: &MemberId) -> Option<String> {
+        self.table.lock().own.get(member).cloned()
+    }
+
+    /// The local operator's suspensions with their reasons, as the other members get them. Bounded by the roster.
+    pub fn shared(&self, roster: &Roster) -> BTreeMap<MemberId, String> {
+        let table = self.table.lock();
+        roster.members().iter().filter_map(|member| Some((*member, shortened(table.own.get(member)?)))).collect()
+    }
+
+    /// Records the suspensions that another member has sent in a message.
+    pub fn note_message(&self, roster: &Roster, by: MemberId, entries: u64, members: &[MemberId]) {
+        let mut table = self.table.lock();
+        // Drop the reports of former members, so that the map is bounded by the current roster.
+        table.reported.retain(|reporter, _| roster.index_of(reporter).is_some());
+        let reported = table.reported.entry(by).or_default();
+        if entries >= reported.entries {
+            *reported = Reported { entries, members: members.iter().copied().collect() };
+        }
+    }
+
+    /// All suspensions among the members of a roster, by this operator and by the others.
+    pub(crate) fn known(&self, facts: &dyn Replica, roster: &Roster, me: PartyIndex) -> Vec<Suspension> {
+        let published = reports::<SuspensionList>(facts);
+        let table = self.table.lock();
+        let suspension = |by: &MemberId, member: &MemberId| {
+            let reason = match (published.get(by), table.reported.get(by)) {
+                _ if roster.index_of(by) == Some(me) => Some(table.own.get(member)?.clone()),
+                // A member that has changed its release may have sent both. The later one counts.
+                (Some(list), message) if message.is_none_or(|message| message.entries <= list.entries) => {
+                    Some(list.members.get(member)?.clone())
+                }
+                (_, message) => message?.members.contains(member).then_some(None)?,
+            };
+            Some(Suspension { member: *member, by: *by, reason })
+        };
+        let pairs = roster.members().iter().flat_map(|member| roster.members().iter().map(move |by| (by, member)));
+        pairs.filter_map(|(by, member)| suspension(by, member)).collect()
+    }
+
+    /// The differences from the list of the last call: by whom, of whom, and whether the suspension is now in force.
+    pub fn changes(&self, now: &[Suspension]) -> Vec<(MemberId, MemberId, bool)> {
+        let now: BTreeSet<_> = now.iter().map(|suspension| (suspension.by, suspension.member)).collect();
+        let before = std::mem::replace(&mut self.table.lock().logged, now.clone());
+        before.symmetric_difference(&now).map(|pair| (pair.0, pair.1, now.contains(pair))).collect()
+    }
+}

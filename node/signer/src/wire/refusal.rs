@@ -1,0 +1,213 @@
+//! The reasons for which a member refuses a request, as sent on the wire and as shown to operators.
+
+use bitcoin::secp256k1::PublicKey;
+use serde::{Deserialize, Serialize};
+use tss_wallet::MemberId;
+use tss_wallet::policy::Denial;
+use tss_wallet::text::escape_controls;
+
+fn names(members: &[MemberId]) -> String {
+    members.iter().map(peer_name).collect::<Vec<_>>().join(", ")
+}
+
+/// A member's reason for refusing a request.
+///
+/// The sender chooses every string in it, so `Display` escapes their control characters.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub enum Refusal {
+    #[error("it is on another network; check its -chain option")]
+    OtherNetwork,
+    #[error("it speaks protocol version {0}")]
+    OtherVersion(u32),
+    #[error("the coordinator is not on its list of co-signers; run addcosigner there")]
+    UnknownCoordinator,
+    #[error("it is not in the request's list of members")]
+    OtherMembers,
+    #[error("the name \"{}\" cannot be used as a directory name; choose another", escape_controls(.0))]
+    UnsafeName(String),
+    #[error("it already has a wallet \"{}\"", escape_controls(.0))]
+    NameTaken(String),
+    #[error("it holds no share of this wallet")]
+    UnknownWallet,
+    #[error("{} is not in the quorum of this wallet", escape_controls(.0))]
+    NoMember(String),
+    #[error("it is in epoch {0}")]
+    OtherEpoch(u32),
+    #[error("its share is locked")]
+    Locked,
+    #[error("it has too many sessions open; try again later")]
+    Busy,
+    #[error("it is not among the chosen signers")]
+    NotASigner,
+    #[error(
+        "it has banned member {0} after a failed check; run refreshshares with all members online, then approve lifting the ban there"
+    )]
+    Excluded(u16),
+    #[error("the request cannot be read: {}", escape_controls(.0))]
+    Malformed(String),
+    #[error("the transaction has no input {0}")]
+    NoSuchInput(u32),
+    #[error("it does not know the output that input {0} spends")]
+    UnknownPrevout(u32),
+    #[error("the request and its chain disagree about the output that input {0} spends")]
+    OtherPrevout(u32),
+    #[error("the script of input {0} does not match the key that the request names")]
+    OtherScript(u32),
+    #[error("input {0} has an invalid sighash type")]
+    SighashType(u32),
+    #[error("the request contains nothing to sign")]
+    Nothing,
+    #[error(
+        "it has signed another transaction under this idempotency key, perhaps for a predecessor or successor of this \
+         wallet; find that payment before you use another key"
+    )]
+    OtherTransaction,
+    #[error("the coin of input {0} is being spent by another co-signer")]
+    CoinTaken(u32),
+    #[error("its operator has suspended {}", escape_controls(.0))]
+    Suspended(String),
+    #[error(
+        "it has certified epoch {}, which may be in force at {}; bring those members online and try again",
+        .0, escape_controls(.1)
+    )]
+    Unsettled(u32, String),
+    #[error("the request marks output {0} as change, but it is not this wallet's change")]
+    NotChange(u32),
+    #[error("its mempool would not take the transaction: {}; {}", escape_controls(.0), mempool_advice(.0))]
+    Mempool(String),
+    #[error("{}", escape_controls(&.0.to_string()))]
+    Policy(Denial),
+    #[error(
+        "it was rolled back to an old state and has lost the record of what it signed; run repairshare there to get a \
+         new share"
+    )]
+    RolledBack,
+    // Keep this text: members of every release look for it in reasons that another member relays.
+    #[error("its operator has not approved this yet")]
+    NeedsApproval,
+    #[error(
+        "its share was restored from a backup, and cannot sign until other members confirm that its epoch is current"
+    )]
+    Restored,
+    #[error("it has used a nonce of this request before")]
+    NonceUsed,
+    #[error("it does not know a nonce of this request")]
+    NonceUnknown,
+    #[error("its disk failed: {}", escape_controls(.0))]
+    Storage(String),
+    #[error("the attempt failed there: {}", escape_controls(.0))]
+    Failed(String),
+    #[error("the coordinator gave up: {}", escape_controls(.0))]
+    Aborted(String),
+    #[error("another ceremony of this wallet is under way there")]
+    UnderWay,
+    #[error(
+        "too many requests from this coordinator are waiting for its operator; answer them there \
+         (listpendingapprovals)"
+    )]
+    TooManyApprovals,
+    #[error(
+        "{} holds no current share, and only a repair may give it one; run repairshare there first",
+        escape_controls(.0)
+    )]
+    NotRepaired(String),
+    #[error("more than {0} leased addresses would be unused; use addresses that were already given out")]
+    UnusedAddresses(u32),
+    #[error("the coordinator asks for more than {0} addresses a second")]
+    AddressRate(u32),
+    #[error(
+        "it has restarted, and its rollback check needs answers from more members; try again when they are online. \
+         With -standby it also waits for every other member, and for its operator to answer each reported suspension \
+         by suspendcosigner of either party or resumecosigner of the accused; see keyless-cli -quorum there"
+    )]
+    NotCompared,
+    // Keep this text: members of every release look for it in reasons that another member relays.
+    #[error("another co-signer is paying under this name")]
+    KeyHeld,
+    #[error(
+        "it sees {} online and ready, and leaves out an online member only if its operator has suspended that member",
+        names(.0)
+    )]
+    NotAbsent(Vec<MemberId>),
+    #[error(
+        "the coordinator has left {0} changes of shares unfinished; if another member made them fail, leave that \
+         member out with suspendcosigner"
+    )]
+    TooManyAborted(usize),
+    #[error("it holds {0} unfinished wallets from this coordinator; remove one there with deleteshare and force")]
+    Unfinished(usize),
+    #[error(
+        "the quorum has been in a later epoch than its share, so its operator must approve using the share: run \
+         listpendingapprovals there, then approvesigning"
+    )]
+    NeedsOperator,
+    #[error(
+        "its rollback check cannot finish, because the other members have its signing count only for a later epoch; \
+         run refreshshares with all remaining members online, because an absent one loses its share"
+    )]
+    NotComparable,
+    #[error("its node has pruned blocks that this wallet would have to read")]
+    Pruned,
+    #[error("the key {0} was not imported into its share of this wallet")]
+    NotImported(PublicKey),
+    #[error("it takes part in key imports only if started with -allowkeyimport")]
+    KeyImportDisabled,
+    #[error("it cannot accept the imported keys: {}", escape_controls(.0))]
+    InvalidImport(String),
+    /// Since protocol 14: a helper has proposed a repair, and these members have asked their operators. With signed approvals
+    /// also the answer of a signer whose policy requires the approvals of these members.
+    #[error("it waits for the approval of {}", names(.0))]
+    AwaitsApproval(Vec<MemberId>),
+    #[error("the wallet is frozen on it; getquoruminfo shows why, and its administrator can run unfreezewallet")]
+    Frozen,
+    #[error("the request has expired by its clock; compare the members' clocks")]
+    Expired,
+}
+
+impl Refusal {
+    /// The substitute for a refusal that a member without `Feature::Withdrawals` cannot decode.
+    pub fn before_withdrawals(&self) -> Option<Self> {
+        // Such a member keeps a waiting payment after `Failed`.
+        matches!(self, Self::Frozen).then(|| Self::Failed(self.to_string()))
+    }
+}
+
+/// A member's libp2p peer ID, by which operators identify it.
+pub fn peer_name(member: &MemberId) -> String {
+    // The identity multihash of the protobuf encoding of an Ed25519 key.
+    const PREFIX: [u8; 6] = [0x00, 0x24, 0x08, 0x01, 0x12, 0x20];
+    bitcoin::base58::encode(&[PREFIX.as_slice(), &member.0].concat())
+}
+
+/// `reason` is Bitcoin Core's.
+fn mempool_advice(reason: &str) -> &'static str {
+    if reason.starts_with("insufficient fee") {
+        "that mempool holds an earlier payment from the same coin, so give a higher fee_rate"
+    } else {
+        "set test_acceptance to false to skip this test"
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Decodes every variant that carries a string from its wire form, so a new variant is covered too.
+    #[test]
+    fn no_refusal_displays_a_control_character() {
+        let text = "a\n\u{1b}\u{202e}z";
+        let string = [&[text.len() as u8], text.as_bytes()].concat();
+        let mut with_text = 0;
+        for variant in 0..0x80 {
+            // The string is the first field, or follows a number or the variant of a `Denial`.
+            for before in std::iter::once(Vec::new()).chain((0..0x80).map(|byte| vec![byte])) {
+                let bytes = [&[variant], &before[..], &string, &[1]].concat();
+                let Ok(refusal) = postcard::from_bytes::<Refusal>(&bytes) else { continue };
+                let shown = refusal.to_string();
+                assert!(!shown.contains(['\n', '\u{1b}', '\u{202e}']), "{refusal:?}");
+                with_text += usize::from(shown.contains(r"a\x0a\x1b\u{202e}z"));
+            }
+        }
+        assert!(with_text >= 16, "{with_text}");
+    }
+}

@@ -1,0 +1,41 @@
+//! A request for one signature by any key of the wallet, in any script.
+
+use bitcoin::TapLeafHash;
+use serde::{Deserialize, Serialize};
+use tss_wallet::keys::{KeyRef, Scheme};
+
+use crate::wire::subject::InputKey;
+
+/// One signature that an input is claimed to need.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ScriptInput {
+    pub input: u32,
+    pub key: KeyRef,
+    pub path: SpendPath,
+    /// The sighash type byte; 0 is the taproot default.
+    pub sighash: u8,
+}
+
+impl From<InputKey> for ScriptInput {
+    /// The key signs by the scheme of its address type.
+    fn from(InputKey { input, key, sighash }: InputKey) -> Self {
+        let path = match Scheme::of(key.chain.address_type) {
+            Scheme::Ecdsa => SpendPath::Ecdsa,
+            Scheme::Schnorr => SpendPath::TaprootKey,
+        };
+        Self { input, key: KeyRef::Generated(key), path, sighash }
+    }
+}
+
+/// Where in the spent script the key signs. The scripts are in the input of the request's PSBT.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum SpendPath {
+    /// A legacy or segwit v0 script: the spent script itself, or the input's redeem script or witness script.
+    Ecdsa,
+    /// The taproot key path. The output key is the key tweaked with the input's Merkle root, if it has one.
+    TaprootKey,
+    /// The taproot key path of an output whose key is the key itself, as in `rawtr()`.
+    UntweakedKey,
+    /// A taproot leaf. The input holds its script and control block.
+    TaprootLeaf(TapLeafHash),
+}

@@ -1,0 +1,57 @@
+//! What a request asks to sign.
+
+use bitcoin::BlockHash;
+use serde::{Deserialize, Serialize};
+use tss_wallet::keys::ImportedKeyRef;
+use tss_wallet::wallet::keychain::KeyId;
+
+use crate::wire::blob::{Blob, few};
+use crate::wire::script_input::ScriptInput;
+
+/// The key that a transaction input is claimed to belong to.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct InputKey {
+    pub input: u32,
+    pub key: KeyId,
+    /// The sighash type byte; 0 is the taproot default.
+    pub sighash: u8,
+}
+
+/// The key that a change output is claimed to pay to.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OutputKey {
+    pub output: u32,
+    pub key: KeyId,
+}
+
+/// What is to be signed: always the full transaction or message, never a hash.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Subject {
+    /// A PSBT with the transaction and the outputs that it spends. `inputs` lists all inputs that the wallet must sign;
+    /// this chunk signs `count` of them, starting at `first`.
+    Transaction { psbt: Blob, inputs: Vec<InputKey>, change: Vec<OutputKey>, first: u32, count: u32 },
+    /// A text for `signmessage`.
+    Message { text: String, key: KeyId },
+    /// Like `Transaction`, for any key of the wallet in any script. The PSBT's inputs carry the scripts, and `inputs` has one
+    /// entry for each signature.
+    Scripts {
+        psbt: Blob,
+        #[serde(deserialize_with = "few")]
+        inputs: Vec<ScriptInput>,
+        change: Vec<OutputKey>,
+        first: u32,
+        count: u32,
+    },
+    /// A text for `signmessage`, by the P2PKH address of an imported key in this encoding.
+    ImportedKeyMessage { text: String, key: ImportedKeyRef, compressed: bool },
+}
+
+impl Subject {
+    /// The serialized PSBT. `None` for a message.
+    pub fn psbt(&self) -> Option<&[u8]> {
+        match self {
+            Self::Transaction { psbt, .. } | Self::Scripts { psbt, .. } => Some(&psbt.0),
+            Self::Message { .. } | Self::ImportedKeyMessage { .. } => None,
+        }
+    }
+}
