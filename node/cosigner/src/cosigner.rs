@@ -14,22 +14,19 @@ use crate::context::Context;
 use crate::context::config::{CosignerConfig, MembershipConfig};
 use crate::context::host::{Host, HostSlot};
 use crate::context::locks::{Lock, LockKey, Locks};
-use crate::context::parts::{
-    AddressLeases, Custody, Gossip, KeyGeneration, KeyLeases, Links, Publishing, Replication, Resharing, ShareChanges,
-    Signer, Signing, Tracking, Transport,
-};
+use crate::context::parts::{AddressLeases, Custody, Gossip, KeyGeneration, KeyLeases, Links, Publishing, Replication, Resharing, ShareChanges, Signer, Signing, Tracking, Transport};
 use crate::context::shutdown::Shutdown;
 use crate::env::{Chain, Environment};
 use crate::protocol::displaced;
-use crate::router::{self, Router};
+use crate::router::{Router, self};
 use crate::session::admission::limits::Limits;
 use crate::session::messenger::Messenger;
 use crate::session::table::{SessionInfo, SessionKind};
-use crate::share::changes::Changes;
-use crate::share::deferred::DeferredTransactions;
 use crate::share::epoch::EpochState;
-use crate::share::journal::JournalFile;
-use crate::share::latest_approvals::LatestRequests;
+use crate::share::membership::changes::Changes;
+use crate::share::membership::journal::JournalFile;
+use crate::share::membership::latest_approvals::LatestRequests;
+use crate::share::payments::deferred::DeferredTransactions;
 use crate::share::registry::Shares;
 use crate::wire::{Message, SessionHeader};
 

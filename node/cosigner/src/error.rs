@@ -2,7 +2,6 @@
 
 mod ceremony;
 mod missing;
-mod released;
 
 use bitcoin::OutPoint;
 use keyless_signer::error::state::StateError;

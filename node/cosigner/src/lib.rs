@@ -1,5 +1,5 @@
 //! The co-signer: one member of a wallet's quorum, between the transport's frames and the protocol state machines of
-//! `tss_wallet`. It links neither Bitcoin Core nor the RPC server. Every wait has a deadline, every table a limit, and every
+//! [`keyless_signer`]. It links neither Bitcoin Core nor the RPC server. Every wait has a deadline, every table a limit, and every
 //! refusal a variant.
 //!
 //! Each module imports only those above it in this table. A test enforces that.
@@ -8,11 +8,12 @@
 //! | --- | --- |
 //! | [`timeouts`] | every duration, and how they relate |
 //! | [`wire`] | every message and payload |
+//! | [`older_members`] | the rules that serve only members of earlier releases |
 //! | [`error`] | why an operation failed, and which members were missing |
-//! | [`schema`] | every stored key and row |
+//! | [`schema`] | the rows that the signer does not read |
 //! | [`env`](mod@env) | the seams: clock, spawner, chain, store, entropy, observer |
 //! | [`session`] | the session table, channels, retransmission, admission control |
-//! | [`share`] | each wallet's state: share, policy, audit log, approvals, bans, leases, reservations, facts |
+//! | [`share`] | each wallet's signer, and the state beside it: custody, membership, peers, payments, replication |
 //! | [`context`] | the co-signer's state, and the sets of its parts that the protocols take |
 //! | [`protocol`] | signing, key generation, resharing, key import, address leases, idempotency, rollback detection, replication, gossip |
 //! | `router` | the event loop: dispatch and the maintenance tick |
@@ -28,6 +29,7 @@ pub mod env;
 pub mod error;
 #[cfg(test)]
 mod golden;
+pub mod older_members;
 pub mod protocol;
 mod router;
 pub mod schema;

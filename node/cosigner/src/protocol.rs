@@ -14,6 +14,7 @@ pub mod key_import;
 pub mod keygen;
 pub mod lineage;
 pub mod link_wait;
+pub mod older_members;
 mod operator;
 pub mod policy_change;
 mod repair_wait;

@@ -3,8 +3,8 @@
 //! The loop itself never blocks. It only hands frames to sessions and starts work.
 
 use std::collections::{BTreeSet, HashMap};
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Weak};
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use keyless_p2p::cosigners::{Event, Events, PeerId, public_key_of};
 use keyless_signer::schema::rows;
@@ -15,18 +15,15 @@ use tss_wallet::{MemberId, SessionId};
 use crate::context::Context;
 use crate::context::locks::LockKey;
 use crate::env::Instant;
-use crate::protocol::gossip::{self, payments, without_facts};
+use crate::protocol::{address_lease, displaced, idempotency, keygen, older_members, policy_change, replication, reshare, rollback, status, suspension, treasury_keys, warnings};
+use crate::protocol::gossip::{payments, self};
 use crate::protocol::requests::{handover, obstacles};
-use crate::protocol::signing::signer::{self, Incoming, one_round};
 use crate::protocol::signing::{approver, delegate, finished};
-use crate::protocol::{
-    address_lease, displaced, idempotency, keygen, policy_change, replication, reshare, rollback, status, suspension,
-    treasury_keys, warnings,
-};
-use crate::session::admission::rate::{CountedBytes, RateLimit, SPARE_BYTES};
+use crate::protocol::signing::signer::{Incoming, one_round, self};
 use crate::session::admission::{Admission, RequestSlot, is_gossip};
+use crate::session::admission::rate::{CountedBytes, RateLimit, SPARE_BYTES};
 use crate::timeouts::MAINTENANCE_INTERVAL;
-use crate::wire::{self, Frame, Message, SessionHeader};
+use crate::wire::{Frame, Message, SessionHeader, self};
 
 /// Members also compare epochs, facts and address high-water marks once in this many maintenance ticks.
 const COMPARE_EVERY: u32 = 10;
@@ -212,7 +209,7 @@ impl Router {
             }
             Message::AskGossip => gossip::on_ask(cx.gossip(), from, &header).await,
             Message::Labels { fill, labels } => {
-                without_facts::on_labels(&cx.shares, &cx.host, from, &header, fill, &labels)
+                older_members::on_labels(&cx.shares, &cx.host, from, &header, fill, &labels)
             }
             Message::Reshare(proposal) => {
                 displaced::make_way_for_peer(cx.share_changes(), &proposal.facts.name).await;

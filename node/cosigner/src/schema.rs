@@ -1,3 +1,3 @@
-//! What a co-signer stores beside its share: the keys, the row types, and how rows are read. The golden-byte tests pin them.
+//! The stored rows that only the co-signer uses. All keys, and the other rows, are in [`keyless_signer::schema`].
 
 pub mod accusation;

@@ -9,8 +9,6 @@ mod frame;
 pub mod fuzz;
 pub mod idempotency;
 pub mod imports;
-pub mod older_ceremonies;
-pub mod protocol13;
 pub(crate) mod public_keys;
 pub mod referral;
 pub mod replication;
@@ -80,6 +78,11 @@ pub const fn required_feature(subject: &Subject) -> Option<Feature> {
     }
 }
 
+/// The mode of a request that has no field for one.
+pub(crate) const fn default_mode() -> EcdsaMode {
+    EcdsaMode::Library(tss_wallet::sign::LowR::Restart)
+}
+
 impl Invitation {
     pub fn terms(&self) -> Option<&FallbackTerms> {
         self.fallback.as_ref().map(Fallback::terms)
@@ -126,7 +129,7 @@ pub struct SignRequest {
     /// The roster indexes of the members whose operators have approved so far, according to the coordinator.
     pub agreed: Vec<u8>,
     /// The protocol for ECDSA signatures. It travels as a field after the message.
-    #[serde(skip, default = "protocol13::mode")]
+    #[serde(skip, default = "default_mode")]
     pub mode: EcdsaMode,
     /// It travels as a field after the message, unless it is empty.
     #[serde(skip)]

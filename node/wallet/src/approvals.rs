@@ -8,7 +8,7 @@ use keyless_cosigner::wire::{Message, SessionHeader};
 use keyless_cosigner::{Cosigner, EpochState, peer_name};
 use keyless_signer::gate;
 use keyless_signer::policy::approvals::AnswerError;
-use keyless_signer::records::{record, rejections, versions};
+use keyless_signer::records::{record, rejections};
 use keyless_signer::schema::approval::{Answer, Concern};
 use keyless_signer::wire::course::Ending;
 use tss_wallet::{MemberId, SessionId};

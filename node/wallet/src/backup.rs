@@ -28,7 +28,7 @@ use std::sync::Arc;
 
 use keyless_cosigner::env::Environment;
 use keyless_cosigner::protocol::warnings::publish_copies;
-use keyless_cosigner::share::directory;
+use keyless_cosigner::share::custody::directory;
 use keyless_durable as durable;
 use keyless_rpc::wallet::backend::BackupStatus;
 use keyless_signer::error::state::StateError;

@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use bitcoin::{Transaction, Txid};
 use keyless_cosigner::env::entropy;
 use keyless_cosigner::protocol::replication;
-use keyless_cosigner::share::deferred::Awaited;
+use keyless_cosigner::share::payments::deferred::Awaited;
 use keyless_rpc::wallet::backend::SendNote;
 use keyless_signer::error::reject_code::RejectCode;
 use tokio::sync::Notify;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use keyless_cosigner::env::{Instant, sleep};
 use keyless_cosigner::protocol::replication;
-use keyless_cosigner::share::exchange::Contact;
+use keyless_cosigner::share::replication::exchange::Contact;
 use keyless_cosigner::{Cosigner, EpochState, peer_name};
 use keyless_p2p::cosigners::peer_id_of;
 use parking_lot::Mutex;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bitcoin::Amount;
 use keyless_cosigner::context::config::ShareDirs;
 use keyless_cosigner::embedded::{self, Devquorum};
-use keyless_cosigner::share::names;
+use keyless_cosigner::share::custody::names;
 use keyless_durable::Waiver;
 use keyless_p2p::cosigners::{self, ChainId, Identity, Multiaddr, Names, SetupCode};
 use keyless_recovery_key::BackupKey;

@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use bitcoin::hex::DisplayHex;
 use bitcoin::{Amount, Psbt, ScriptBuf};
+use keyless_cosigner::protocol::policy_change;
 use keyless_cosigner::protocol::signing::authorize;
-use keyless_cosigner::protocol::{policy_change, rollback};
 use keyless_cosigner::{Cosigner, EpochState};
 use keyless_durable as durable;
 use keyless_rpc::json::Value;
@@ -18,7 +18,6 @@ use keyless_rpc::wallet::{audit, full_policy_text};
 use keyless_signer::gate;
 use keyless_signer::policy::descriptors::{self, DescriptorError, MAX_DESCRIPTORS};
 use keyless_signer::validate::checked::Checked;
-use keyless_signer::validate::{facts, request};
 use keyless_signer::wire::refusal::{Refusal, peer_name};
 use tss_wallet::MemberId;
 use tss_wallet::audit::{Exported, Head};

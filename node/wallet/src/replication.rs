@@ -25,7 +25,7 @@ use std::time::Duration;
 use bitcoin::{Block, BlockHash, Script, Transaction, Txid};
 use keyless_cosigner::env::{Environment, Instant, sleep};
 use keyless_cosigner::protocol::{gossip, replication};
-use keyless_cosigner::share::exchange::Contact;
+use keyless_cosigner::share::replication::exchange::Contact;
 use keyless_cosigner::wire::AddressLabel;
 use keyless_cosigner::{Cosigner, EpochState};
 use keyless_signer::wire::facts::Topic;

@@ -3,18 +3,18 @@
 use std::sync::{Arc, OnceLock, Weak};
 
 use async_trait::async_trait;
-use bitcoin::secp256k1::PublicKey;
 use bitcoin::{Block, BlockHash, OutPoint, Transaction, Txid};
+use bitcoin::secp256k1::PublicKey;
 use keyless_signer::wire::idempotency::PaymentClaim;
-use tss_wallet::keys::ImportRecord;
 use tss_wallet::{MemberId, WalletDb, WalletId};
+use tss_wallet::keys::ImportRecord;
 
 use crate::error::QuorumError;
-use crate::share::changes::Goal;
-use crate::share::deferred::Awaited;
 use crate::share::epoch::EpochState;
-use crate::wire::idempotency::RelatedPayment;
+use crate::share::membership::changes::Goal;
+use crate::share::payments::deferred::Awaited;
 use crate::wire::{AddressLabel, LeaseRange};
+use crate::wire::idempotency::RelatedPayment;
 
 /// The co-signer's notifications and queries to the owner of the wallets.
 #[async_trait(?Send)]

@@ -18,10 +18,10 @@ use crate::env::{Chain, Environment};
 use crate::session::admission::limits::Limits;
 use crate::session::messenger::Messenger;
 use crate::session::table::{SessionInfo, SessionKind, Sessions};
-use crate::share::changes::Changes;
-use crate::share::deferred::DeferredTransactions;
-use crate::share::joins_approvals::JoinApprovals;
-use crate::share::latest_approvals::LatestRequests;
+use crate::share::membership::changes::Changes;
+use crate::share::membership::join_approvals::JoinApprovals;
+use crate::share::membership::latest_approvals::LatestRequests;
+use crate::share::payments::deferred::DeferredTransactions;
 use crate::share::registry::Shares;
 use crate::wire::{NO_WALLET, SessionHeader};
 

@@ -5,11 +5,11 @@ use std::fmt;
 use bitcoin::BlockHash;
 use keyless_p2p::cosigners::DownReason;
 use keyless_signer::wire::refusal::{Refusal, peer_name};
+use tss_wallet::{Epoch, MemberId, SignError};
 use tss_wallet::policy::Denial;
 use tss_wallet::text::escape_controls;
-use tss_wallet::{Epoch, MemberId, SignError};
 
-use crate::error::released;
+use crate::older_members::messages;
 
 /// Maximum characters of a reason given by another member.
 pub(crate) const MAX_WHY: usize = 1_000;
@@ -147,7 +147,7 @@ impl Absence {
 
     /// [`Self::relayed`] for a released member, which reports only a text.
     pub fn failed_as_delegate(reason: &str, is_final: bool) -> Self {
-        Self::relayed(reason, is_final, released::refusals_in(reason))
+        Self::relayed(reason, is_final, messages::refusals_in(reason))
     }
 
     /// The member's own refusal, or those that it relays.

@@ -8,10 +8,10 @@ use keyless_golden::{check, variants};
 use keyless_signer::wire::facts::{Class, Fact, FactId, Topic};
 use tss_wallet::{Family, WalletDb, WalletId};
 
-use super::{identity, member, txid};
-use crate::share::facts::{FactKey, FactStore};
+use crate::share::replication::facts::{FactKey, FactStore};
 use crate::wire::Blob;
 use crate::wire::replication::{Digest, Page, Reply, Request};
+use super::{identity, member, txid};
 
 const WALLET: WalletId = WalletId([9; 32]);
 

@@ -8,8 +8,8 @@ use tss_wallet::keys::fallback::{Fallback, FallbackTerms};
 
 use crate::golden::invitation;
 use crate::golden::messages::proposal;
-use crate::share::changes::stored::StoredProgress;
-use crate::wire::{self, Invitation, Message, Proposal, WireError};
+use crate::share::membership::changes::stored::StoredProgress;
+use crate::wire::{Invitation, Message, Proposal, WireError, self};
 
 const KEY: &str = "[0a1b2c3d/86h/1h/0h]tpubDCGFPGYLgFgSqHR7dnxaTjV1ekpy2k9aXRHnD14fCViBTRtYjTDvw7NaqwDFCpXiFSAPcSRp3Y96ZoywgAwqKqWLykqFzDnZYdarDRpdCVy";
 

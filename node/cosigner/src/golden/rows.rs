@@ -7,27 +7,28 @@ use std::sync::Arc;
 use bitcoin::Amount;
 use keyless_golden::{check, variants};
 use keyless_signer::policy::enforcer;
+use keyless_signer::schema::rows;
 use keyless_signer::schema::approval::{Answer, Approval, Membership, Payment, Purpose};
 use keyless_signer::schema::counter::OwnCounter;
 use keyless_signer::schema::records::VersionedPolicy;
-use keyless_signer::schema::rows;
 use keyless_signer::state::leases::Grant;
 use keyless_signer::wire::consent::Consent;
 use keyless_signer::wire::counter::CounterValue;
-use keyless_signer::wire::idempotency::{self, GossipedPayment, PaymentClaim};
+use keyless_signer::wire::idempotency::{GossipedPayment, PaymentClaim, self};
+use tss_wallet::{Epoch, Family, RedealParams, SessionId, WalletDb};
 use tss_wallet::policy::{Policy, Reservation};
 use tss_wallet::store::{Batch, Sync};
-use tss_wallet::{Epoch, Family, RedealParams, SessionId, WalletDb};
 
 use crate::env::{Instant, Unobserved};
 use crate::golden::{CHAIN, identity, invitation, member, outpoint, public_keys, share_rows, signed_counter, txid};
-use crate::protocol::gossip::payments;
 use crate::protocol::rollback;
+use crate::protocol::gossip::payments;
 use crate::schema::accusation::Accusation;
+use crate::share::custody::directory;
+use crate::share::custody::joins::{Join, self};
+use crate::share::custody::pending::{store_acknowledgements, stored_acknowledgements};
 use crate::share::epoch::EpochState;
-use crate::share::joins::{self, Join};
-use crate::share::pending::{store_acknowledgements, stored_acknowledgements};
-use crate::share::{blame, directory};
+use crate::share::peers::blame;
 use crate::wire::LeaseRange;
 use crate::wire::acknowledgement::Acknowledgements;
 
@@ -222,6 +223,6 @@ fn quorum_rows() {
     let head = db.get(Family::Claims, b"audit-head").unwrap().unwrap();
     assert_eq!(head, rows::encode(&held.enforcer().head()).unwrap());
     assert_eq!(held.enforcer().consent(&[6; 32], NOW), Consent::Rejected("no".into()));
-    assert!(held.enforcer().has_released(&[13; 32]));
+    assert!(held.enforcer().is_charged(&[13; 32]));
     assert_eq!(OwnCounter { run: 0, ..held.enforcer().own_counter() }, own_counter());
 }

@@ -4,18 +4,15 @@ use bitcoin::{Amount, OutPoint};
 use keyless_golden::check;
 use keyless_signer::schema::approval::{Answer, Approval, Concern};
 use keyless_signer::wire::approval::repeated_id;
-use keyless_signer::wire::course::{
-    ANSWER, Amounts, Ask, AskDetails, BlockingCall, CALL, CHANGE, DetailedAsk, Ending, KEY, Matter, OBSTACLE,
-    ObstacleKind, OperatorAnswer, PAYMENT, PaymentObstacle, REJECTED, REJECTED_TO, VERSION, Version,
-};
-use tss_wallet::policy::Denial;
+use keyless_signer::wire::course::{ANSWER, Amounts, Ask, AskDetails, BlockingCall, CALL, CHANGE, DetailedAsk, Ending, KEY, Matter, OBSTACLE, ObstacleKind, OperatorAnswer, PAYMENT, PaymentObstacle, REJECTED, REJECTED_TO, VERSION, Version};
 use tss_wallet::{Epoch, Roster, SessionId, Split};
+use tss_wallet::policy::Denial;
 
 use crate::golden::{member, public_keys, txid};
-use crate::share::changes::stored::{StoredChange, StoredProgress};
-use crate::share::changes::wait::StoredWait;
-use crate::share::changes::{Creation, Goal};
-use crate::share::journal;
+use crate::share::membership::journal;
+use crate::share::membership::changes::{Creation, Goal};
+use crate::share::membership::changes::stored::{StoredChange, StoredProgress};
+use crate::share::membership::changes::wait::StoredWait;
 
 const NOW: u64 = 1_700_000_000;
 

@@ -6,15 +6,12 @@ use keyless_golden::check;
 use keyless_signer::schema::keys::{FREEZES, LAST_SEEN, OBSERVED, PAPER_EPOCH, SUCCESSOR};
 use keyless_signer::state::retirement::Successor;
 use keyless_signer::wire::freeze::{Freeze, FreezeRecord, ObeyedFreeze};
-use keyless_signer::wire::warnings::{
-    BackupKeyInUse, DescriptorList, DiskFailure, FormerRosters, Loosening, Loosenings, Report, RetiredFor, ShareCopies,
-    ShareCopy, SuspensionList, suspension_subject,
-};
+use keyless_signer::wire::warnings::{BackupKeyInUse, DescriptorList, DiskFailure, FormerRosters, Loosening, Loosenings, Report, RetiredFor, ShareCopies, ShareCopy, SuspensionList, suspension_subject};
 use tss_wallet::{Epoch, SigningIdentity, WalletId};
 
 use crate::golden::{member, public_keys};
-use crate::share::observed::Observed;
-use crate::share::presence::LastSeen;
+use crate::share::peers::observed::Observed;
+use crate::share::peers::presence::LastSeen;
 
 #[test]
 fn warning_reports_keep_their_bytes() {

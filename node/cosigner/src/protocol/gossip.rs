@@ -4,7 +4,6 @@
 //! decides whether it goes to the mempool. The lasting record of a wallet is [`crate::protocol::replication`]'s.
 
 pub mod payments;
-pub mod without_facts;
 
 use bitcoin::Transaction;
 use bitcoin::consensus::encode::{deserialize, serialize};
@@ -16,12 +15,12 @@ use crate::context::config::Settings;
 use crate::context::host::HostSlot;
 use crate::context::parts::{Gossip, KeyLeases};
 use crate::env::{Instant, sleep};
-use crate::protocol::{address_lease, replication, rollback, suspension};
+use crate::protocol::{address_lease, older_members, replication, rollback, suspension};
 use crate::session::messenger::Messenger;
-use crate::share::deferred::{Awaited, DeferredTransactions, Relayed};
 use crate::share::epoch::EpochState;
-use crate::share::exchange::Contact;
+use crate::share::payments::deferred::{Awaited, DeferredTransactions, Relayed};
 use crate::share::registry::Shares;
+use crate::share::replication::exchange::Contact;
 use crate::timeouts::{FACT_LOOKUP, FACT_PUSH_INTERVAL};
 use crate::wire::{Blob, Message, SessionHeader};
 
@@ -88,7 +87,7 @@ fn send_state(settings: &Settings, peers: &Messenger, host: &HostSlot, share_sta
         return replication::greet(settings, peers, share_state, member);
     }
     payments::send(peers, share_state, [member]);
-    without_facts::send_all(peers, host, share_state, member);
+    older_members::send_all(peers, host, share_state, member);
 }
 
 /// Sends a member mempool transactions that it lacks, except withdrawn ones, which an earlier release would broadcast.

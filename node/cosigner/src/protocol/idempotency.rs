@@ -12,8 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bitcoin::consensus::encode::serialize;
 use bitcoin::{OutPoint, Txid};
+use bitcoin::consensus::encode::serialize;
 use keyless_signer::error::state::StateError;
 use keyless_signer::gate::idempotency::check_consistent;
 use keyless_signer::schema::approval::OPEN_SECONDS;
@@ -29,18 +29,18 @@ use crate::context::host::HostSlot;
 use crate::context::parts::KeyLeases;
 use crate::env::{Chain, Instant, entropy, sleep};
 use crate::error::QuorumError;
-use crate::protocol::gossip::{self, payments};
-use crate::protocol::requests::handover;
 use crate::protocol::{link_wait, repair_wait};
+use crate::protocol::gossip::{payments, self};
+use crate::protocol::requests::handover;
 use crate::session::channel::Session;
 use crate::session::gather::{Gather, Reply};
 use crate::session::table::SessionKind;
 use crate::share::epoch::EpochState;
+use crate::share::payments::reservations::keys::KeyReservations;
 use crate::share::registry::Shares;
-use crate::share::reservations::keys::KeyReservations;
 use crate::timeouts::{KEY_LEASE_REPLY, Timeout};
-use crate::wire::idempotency::{KeyAnswer, KeyRequest, KeyUse};
 use crate::wire::{Blob, Message, SessionHeader};
+use crate::wire::idempotency::{KeyAnswer, KeyRequest, KeyUse};
 
 /// Range of the random delay between requests for a key that another coordinator holds. The delay grows with the number
 /// of attempts.
@@ -346,8 +346,8 @@ mod tests {
     use bitcoin::hashes::Hash;
     use tss_wallet::SessionId;
 
+    use crate::share::payments::reservations::keys::MAX_HELD_PER_MEMBER;
     use super::*;
-    use crate::share::reservations::keys::MAX_HELD_PER_MEMBER;
 
     const ONE: MemberId = MemberId([1; 32]);
     const TWO: MemberId = MemberId([2; 32]);

@@ -25,35 +25,32 @@ use futures::future::LocalBoxFuture;
 use keyless_signer::error::state::StateError;
 use keyless_signer::share::ceremony::KeygenMachine;
 use keyless_signer::share::key::{NewShare, SealingKey};
+use tss_wallet::{DkgError, DkgParams, Epoch, MemberId, Roster, ShareStore};
 use tss_wallet::identity::SIGNATURE_BYTES;
 use tss_wallet::keys::fallback::{Fallback, FallbackTerms};
-use tss_wallet::{DkgError, DkgParams, Epoch, MemberId, Roster, ShareStore};
 
 use crate::context::config::Settings;
 use crate::context::locks::LockKey;
 use crate::context::parts::{KeyGeneration, Transport};
 use crate::env::{Chain, Environment, entropy};
 use crate::error::{Absence, CeremonyFailure, Missing, MissingList, QuorumError};
-use crate::protocol::keygen::invitation::{roster_of, validate};
 use crate::protocol::{fallback, link_wait, survey};
+use crate::protocol::keygen::invitation::{roster_of, validate};
 use crate::session::channel::{Received, Session};
 use crate::session::early_messages::EarlyMessages;
 use crate::session::gather::ask_all;
 use crate::session::messenger::Messenger;
 use crate::session::table::{OpenError, SessionKind};
-use crate::share::directory;
+use crate::share::custody::directory;
 use crate::share::epoch::EpochState;
-pub use crate::share::names::is_safe_name;
+pub use crate::share::custody::names::is_safe_name;
 use keyless_signer::wire::refusal::Refusal;
 
-use crate::share::pending::Pending;
-use crate::timeouts::{
-    CEREMONY_SILENCE, CEREMONY_SILENCE_PER_MEMBER, COLLISION_STEP, KEYGEN_ACKNOWLEDGEMENT, KEYGEN_ACTIVATION,
-    KEYGEN_BEGIN, KEYGEN_PREFLIGHT,
-};
-use crate::wire::acknowledgement::Acknowledgements;
-use crate::wire::contributions::{self, Contributions};
+use crate::share::custody::pending::Pending;
+use crate::timeouts::{CEREMONY_SILENCE, CEREMONY_SILENCE_PER_MEMBER, COLLISION_STEP, KEYGEN_ACKNOWLEDGEMENT, KEYGEN_ACTIVATION, KEYGEN_BEGIN, KEYGEN_PREFLIGHT};
 use crate::wire::{Blob, Invitation, Message, NO_WALLET, PROTOCOL_VERSION, SessionHeader};
+use crate::wire::acknowledgement::Acknowledgements;
+use crate::wire::contributions::{Contributions, self};
 
 pub use crate::protocol::keygen::pending::{give_up, on_ask_outcome, open_all, open_one, resolve_pending};
 

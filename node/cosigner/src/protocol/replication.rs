@@ -14,8 +14,8 @@ pub(crate) mod suspensions;
 
 use std::sync::Arc;
 
-use bitcoin::consensus::encode::{deserialize, serialize};
 use bitcoin::{Block, BlockHash, Txid};
+use bitcoin::consensus::encode::{deserialize, serialize};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use keyless_signer::error::facts::FactError;
@@ -28,15 +28,15 @@ use crate::env::{Instant, sleep};
 use crate::protocol::gossip::payments;
 use crate::session::messenger::Messenger;
 use crate::share::epoch::EpochState;
-use crate::share::exchange::{Contact, Outgoing, Progress};
-use crate::share::facts::{Draft, FactKey, Precedence};
 use crate::share::registry::Shares;
+use crate::share::replication::exchange::{Contact, Outgoing, Progress};
+use crate::share::replication::facts::{Draft, FactKey, Precedence};
 use crate::timeouts::{FACT_LOOKUP, FACT_PUSH_INTERVAL, FACT_REPLY, MAINTENANCE_INTERVAL};
+use crate::wire::{Blob, Message, SessionHeader};
 use crate::wire::replication::{Reply, Request};
 use crate::wire::version::Feature;
-use crate::wire::{Blob, Message, SessionHeader};
 
-/// Whether a member takes part in replication. Earlier releases get [`crate::protocol::gossip::without_facts`] instead.
+/// Whether a member takes part in replication. Earlier releases get [`crate::protocol::older_members`] instead.
 pub(crate) fn replicates(peers: &Messenger, member: &MemberId) -> bool {
     peers.is_online(member) && peers.negotiated(member).has(Feature::Facts)
 }

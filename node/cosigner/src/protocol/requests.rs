@@ -11,19 +11,16 @@ pub mod obstacles;
 pub mod row_notes;
 mod writing;
 
-use keyless_signer::records::handover::received;
-use keyless_signer::records::{record, rejections};
 use std::sync::Arc;
 
 use keyless_signer::error::state::StateError;
 use keyless_signer::lifecycle::{Event, State, node_stopped};
 use keyless_signer::policy::approvals::AnswerError;
+use keyless_signer::records::{record, rejections};
 use keyless_signer::records::entries::{read, read_of};
+use keyless_signer::records::handover::received;
 use keyless_signer::schema::approval::{Answer, Approval, Purpose};
-use keyless_signer::wire::course::{
-    ANSWER, ANSWERING_USER, ASKING_USER, Ask, BlockingCalls, CALL, CHANGE, COMMENT, CutOffCall, DetailedAsk, Ending,
-    KEY, MAX_REASON, Matter, OperatorAnswer, PAYMENT,
-};
+use keyless_signer::wire::course::{ANSWER, ANSWERING_USER, ASKING_USER, Ask, BlockingCalls, CALL, CHANGE, COMMENT, CutOffCall, DetailedAsk, Ending, KEY, MAX_REASON, Matter, OperatorAnswer, PAYMENT};
 use keyless_signer::wire::idempotency::digest;
 use tss_wallet::MemberId;
 
@@ -33,7 +30,7 @@ use crate::protocol::replication;
 use crate::protocol::requests::writing::{sync, write};
 use crate::session::messenger::Messenger;
 use crate::share::epoch::EpochState;
-use crate::share::latest_approvals::LatestRequests;
+use crate::share::membership::latest_approvals::LatestRequests;
 use crate::wire::Message;
 
 pub use keyless_signer::records::entries::Published;

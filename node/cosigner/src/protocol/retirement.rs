@@ -2,15 +2,13 @@
 //!
 //! That loosens the policy, so it waits for the policy's loosening delay. It binds only the operator's own node.
 
-use std::collections::HashSet;
-
 use keyless_signer::env::clock::clock_bounds;
 use keyless_signer::error::state::StateError;
 use keyless_signer::state::retirement::Successor;
 
 use crate::context::parts::Publishing;
-use crate::protocol::requests::handover;
 use crate::protocol::{rollback, warnings};
+use crate::protocol::requests::handover;
 use crate::share::epoch::EpochState;
 
 /// Retires a wallet for the successor with this local name and share, or with `None` undoes that.

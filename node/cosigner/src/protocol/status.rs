@@ -7,14 +7,14 @@ use tss_wallet::MemberId;
 
 use crate::context::parts::Transport;
 use crate::env::Chain;
-use crate::protocol::reshare::join;
-use crate::protocol::survey::{self, reported};
 use crate::protocol::{epochs, rollback};
+use crate::protocol::reshare::join;
+use crate::protocol::survey::{reported, self};
 use crate::session::messenger::Messenger;
 use crate::share::epoch::EpochState;
-use crate::share::presence::Reported;
+use crate::share::peers::presence::Reported;
 use crate::share::registry::Shares;
-use crate::wire::{self, Status, WalletStatus};
+use crate::wire::{Status, WalletStatus, self};
 
 /// How long after its time a scheduled refresh counts as overdue.
 const REFRESH_GRACE_SECONDS: u64 = 3_600;

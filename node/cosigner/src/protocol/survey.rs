@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bitcoin::Network;
 use keyless_signer::wire::refusal::Refusal;
-use tss_wallet::policy::Denial;
 use tss_wallet::{Epoch, MemberId, PublicKeys, WalletId};
+use tss_wallet::policy::Denial;
 
 use crate::context::parts::Transport;
 use crate::env::Chain;
@@ -18,12 +18,12 @@ use crate::session::gather::{Gather, Reply};
 use crate::session::messenger::Messenger;
 use crate::session::table::SessionKind;
 use crate::share::epoch::EpochState;
-use crate::share::presence::Reported;
+use crate::share::peers::presence::Reported;
 use crate::share::registry::Shares;
 use crate::timeouts::{OUTCOME_REPLY, SURVEY_REPLY, Timeout};
+use crate::wire::{MAX_FORK, Message, NO_WALLET, Outcome, PROTOCOL_VERSION, SessionHeader, Status};
 use crate::wire::public_keys::decode_keys;
 use crate::wire::version::Feature;
-use crate::wire::{MAX_FORK, Message, NO_WALLET, Outcome, PROTOCOL_VERSION, SessionHeader, Status};
 
 /// The maximum number of earlier epochs' public keys accepted from one member.
 const MAX_EARLIER: usize = 64;

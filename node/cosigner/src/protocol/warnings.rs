@@ -9,23 +9,20 @@ use bitcoin::Network;
 use keyless_signer::error::facts::FactError;
 use keyless_signer::gate::policy_concern;
 use keyless_signer::schema::rows;
-use keyless_signer::state::replica::reports;
 use keyless_signer::state::rosters;
+use keyless_signer::state::replica::reports;
 use keyless_signer::wire::refusal::peer_name;
-use keyless_signer::wire::warnings::{
-    AsksAboutEverything, BackupKeyInUse, DiskFailure, FormerRosters, Loosening, Loosenings, MAX_LOOSENINGS,
-    MAX_REPORT_BYTES, PolicyReplaced, Report, RetiredFor, ShareCopies, shortened,
-};
+use keyless_signer::wire::warnings::{AsksAboutEverything, BackupKeyInUse, DiskFailure, FormerRosters, Loosening, Loosenings, MAX_LOOSENINGS, MAX_REPORT_BYTES, PolicyReplaced, Report, RetiredFor, ShareCopies, shortened};
 use tss_wallet::MemberId;
 use tss_wallet::text::escape_controls;
 
 use crate::context::parts::Publishing;
-use crate::protocol::replication::reports::{has_other_operators, own_report, publish_report, send_unstored};
 use crate::protocol::replication::{descriptors, freezes, suspensions};
+use crate::protocol::replication::reports::{has_other_operators, own_report, publish_report, send_unstored};
 use crate::session::messenger::Messenger;
-use crate::share::copies;
+use crate::share::custody::copies;
 use crate::share::epoch::EpochState;
-use crate::share::observed::Observed;
+use crate::share::peers::observed::Observed;
 use crate::wire::version::{Feature, Negotiated};
 
 /// How long a loosening is shown after it has both arrived here and taken effect.

@@ -6,21 +6,21 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
 use keyless_p2p::cosigners::{Carrier, DownReason, FrameGroup, LinkStatus, peer_id_of};
-use keyless_signer::wire::approval::Provenance;
 use keyless_signer::wire::refusal::Refusal;
 use parking_lot::Mutex;
 use tss_wallet::{Epoch, MemberId, SessionId, SigningIdentity, WalletId};
 
 use crate::env::{Instant, entropy};
 use crate::error::{Absence, Missing};
+use crate::older_members::messages::substitute;
 use crate::session::aborted::AbortedCeremonies;
 use crate::session::admission::is_gossip;
 use crate::session::admission::pace::Pacer;
 use crate::session::admission::rate::CountedBytes;
 use crate::session::outages::Outages;
 use crate::timeouts::{MAX_ROUND_TRIP, SUSPICION_TTL};
-use crate::wire::version::{Feature, Negotiated};
-use crate::wire::{self, Message, SessionHeader, SignRequest};
+use crate::wire::{Message, SessionHeader, self};
+use crate::wire::version::Negotiated;
 
 pub struct Messenger {
     identity: SigningIdentity,
@@ -131,22 +131,7 @@ impl Messenger {
 
     /// Signs, frames and queues one message. False if the member cannot be reached now.
     pub(crate) fn send(&self, header: &SessionHeader, round: u16, to: MemberId, message: &Message) -> bool {
-        let plain = match message {
-            // The signers of one attempt may run different releases.
-            Message::Sign(request)
-                if *request.provenance != Provenance::default()
-                    && !self.negotiated(&to).has(Feature::SignedApprovals) =>
-            {
-                Some(Message::Sign(SignRequest { provenance: Box::default(), ..request.clone() }))
-            }
-            Message::Refuse(Refusal::Expired) if !self.negotiated(&to).has(Feature::Guarantees) => {
-                Some(Message::Refuse(Refusal::NeedsApproval))
-            }
-            Message::Refuse(refusal) if !self.negotiated(&to).has(Feature::Withdrawals) => {
-                refusal.before_withdrawals().map(Message::Refuse)
-            }
-            _ => None,
-        };
+let plain = substitute(message, |feature| self.negotiated(&to).has(feature));
         let frame = match wire::seal(&self.identity, header, round, to, plain.as_ref().unwrap_or(message)) {
             Ok(frame) => frame,
             Err(error) => {

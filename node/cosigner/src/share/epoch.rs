@@ -12,20 +12,20 @@ use keyless_signer::share::key::CertifiedShare;
 use keyless_signer::state::epoch::EpochSigner;
 use keyless_signer::wire::refusal::Refusal;
 use parking_lot::Mutex;
-use tss_wallet::store::{Batch, Sync};
 use tss_wallet::{Family, MemberId, WalletDb};
+use tss_wallet::store::{Batch, Sync};
 
 use crate::error::Absence;
-use crate::share::directory::{self, stored_invitation};
-use crate::share::exchange::Exchange;
-use crate::share::facts::FactStore;
-use crate::share::failures::Failures;
-use crate::share::gossiped::GossipedPayments;
-use crate::share::later_epochs::LaterEpochs;
-use crate::share::pending::PendingEpochs;
-use crate::share::presence::Presence;
-use crate::share::reservations::coins::{CoinReservations, ReservedCoins};
-use crate::share::reservations::keys::KeyReservations;
+use crate::share::custody::directory::{self, stored_invitation};
+use crate::share::custody::pending::PendingEpochs;
+use crate::share::membership::later_epochs::LaterEpochs;
+use crate::share::payments::gossiped::GossipedPayments;
+use crate::share::payments::reservations::coins::{CoinReservations, ReservedCoins};
+use crate::share::payments::reservations::keys::KeyReservations;
+use crate::share::peers::failures::Failures;
+use crate::share::peers::presence::Presence;
+use crate::share::replication::exchange::Exchange;
+use crate::share::replication::facts::FactStore;
 use crate::wire::Invitation;
 
 /// The protocols' state that outlasts a reshare. Every epoch shares it, so sessions of two epochs promise nothing twice.

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tss_wallet::{MemberId, WalletId};
 
-use crate::share::closed::ClosedShares;
+use crate::share::custody::closed::ClosedShares;
+use crate::share::custody::joins::Join;
+use crate::share::custody::pending::Pending;
 use crate::share::epoch::EpochState;
-use crate::share::joins::Join;
-use crate::share::pending::Pending;
 
 #[derive(Default)]
 pub struct Shares {

@@ -1,6 +1,5 @@
 //! The payloads that lease idempotency keys and report the payments made under them.
 
-use bitcoin::hashes::Hash;
 use bitcoin::{Amount, OutPoint, TxOut, Txid};
 use keyless_signer::wire::idempotency::PaymentClaim;
 use serde::{Deserialize, Serialize};

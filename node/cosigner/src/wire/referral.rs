@@ -1,7 +1,6 @@
 //! The messages that ask a member for its signed approval, or delegate a payment to it (ADR 31).
 
 use bitcoin::Txid;
-use bitcoin::hashes::Hash;
 use keyless_signer::wire::approval::{MAX_REPLACED, Provenance};
 use keyless_signer::wire::blob::{Blob, at_most, few};
 use keyless_signer::wire::refusal::Refusal;

@@ -1,6 +1,5 @@
 //! A rate limit.
 
-use std::collections::HashMap;
 use std::time::Duration;
 
 use crate::env::Instant;

@@ -369,7 +369,7 @@ impl PolicyEnforcer {
     }
 
     /// Whether a partial signature for this request has left, and still counts against the limits.
-    pub fn has_released(&self, request: &[u8; 32]) -> bool {
+    pub fn is_charged(&self, request: &[u8; 32]) -> bool {
         self.state().book.has_left(request)
     }
 

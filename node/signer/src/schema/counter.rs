@@ -103,7 +103,7 @@ impl OwnCounter {
 
 #[cfg(test)]
 mod tests {
-    use tss_wallet::{SigningIdentity, WalletId};
+    use tss_wallet::{MemberId, SigningIdentity, WalletId};
 
     use super::*;
     use crate::wire::blob::Blob;

@@ -1,6 +1,5 @@
 //! The unit in which address indexes are leased.
 
-use bitcoin::BlockHash;
 use serde::{Deserialize, Serialize};
 use tss_wallet::wallet::keychain::ChainId;
 

@@ -1,6 +1,5 @@
 //! What a request asks to sign.
 
-use bitcoin::BlockHash;
 use serde::{Deserialize, Serialize};
 use tss_wallet::keys::ImportedKeyRef;
 use tss_wallet::wallet::keychain::KeyId;

@@ -6,9 +6,7 @@ use keyless_cosigner::EpochState;
 use keyless_signer::error::state::StateError;
 use keyless_signer::share::backup::VerifiedShare;
 use keyless_signer::share::key::SealingKey;
-use tss_wallet::Family;
-use tss_wallet::seal::{self, Protection, SealContext};
-use zeroize::Zeroizing;
+use tss_wallet::seal::Protection;
 
 use crate::backup::BackupError;
 use crate::backup::last_backup::BackupStamp;

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use keyless_cosigner::protocol::warnings::outdated_members;
-use keyless_cosigner::share::copies;
+use keyless_cosigner::share::custody::copies;
 use keyless_rpc::wallet::backend::{Warning, WarningKind};
 use keyless_signer::state::replica::reports;
 use keyless_signer::wire::refusal::peer_name;

@@ -10,7 +10,6 @@ use std::path::{Path, PathBuf};
 
 use bitcoin::hashes::{Hash as _, sha256};
 use bitcoin::hex::DisplayHex as _;
-use keyless_cosigner::env::entropy;
 use keyless_cosigner::protocol::warnings::publish_copies;
 use keyless_p2p::cosigners::{SetupCode, peer_id_of};
 use keyless_recovery_key::{FileName, Summary};

@@ -8,7 +8,7 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use bitcoin::{Amount, Transaction, Txid};
-use keyless_cosigner::share::exchange::Contact;
+use keyless_cosigner::share::replication::exchange::Contact;
 use tss_wallet::wallet::Wallet;
 use tss_wallet::wallet::record::TxRecord;
 

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use keyless_cosigner::env::{Instant, sleep};
-use keyless_cosigner::share::directory;
+use keyless_cosigner::share::custody::directory;
 use keyless_durable as durable;
 use keyless_signer::error::state::StateError;
 use tss_wallet::format::{Format, NewerFormat};

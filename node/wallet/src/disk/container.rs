@@ -22,7 +22,7 @@ use std::time::Duration;
 
 use bitcoin::Network;
 use keyless_cosigner::env::{Disk, Instant, entropy, open_when_free, sleep};
-use keyless_cosigner::share::{directory, names};
+use keyless_cosigner::share::custody::{directory, names};
 use keyless_durable as durable;
 use keyless_signer::error::state::StateError;
 use tss_wallet::WalletDb;

@@ -6,7 +6,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use keyless_cosigner::share::directory;
+use keyless_cosigner::share::custody::directory;
 use tss_wallet::store::StoreError;
 use tss_wallet::{Family, WalletDb};
 

@@ -5,8 +5,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use keyless_cosigner::share::directory;
-use keyless_cosigner::share::names::{self as share_names, PATHS};
+use keyless_cosigner::share::custody::names::PATHS;
+use keyless_cosigner::share::custody::{directory, names as share_names};
 
 use crate::core_wallet::Format;
 use crate::disk::archive::{FILE, FILE_BESIDE_CORE};

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use keyless_cosigner::env::Store;
-use keyless_cosigner::share::directory;
+use keyless_cosigner::share::custody::directory;
 use tss_wallet::WalletDb;
 
 use crate::database::DatabaseError;

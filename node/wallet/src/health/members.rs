@@ -6,7 +6,7 @@ use keyless_cosigner::EpochState;
 use keyless_cosigner::error::Absence;
 use keyless_cosigner::protocol::freeze;
 use keyless_cosigner::protocol::warnings::failed_disks;
-use keyless_cosigner::share::presence::Reported;
+use keyless_cosigner::share::peers::presence::Reported;
 use keyless_rpc::wallet::backend::MemberState;
 use keyless_signer::state::suspensions::Suspension;
 use keyless_signer::wire::refusal::{Refusal, peer_name};

@@ -9,7 +9,7 @@ use keyless_cosigner::QuorumError;
 use keyless_cosigner::env::{Environment, entropy};
 use keyless_cosigner::protocol::key_import;
 use keyless_cosigner::protocol::reshare::change;
-use keyless_cosigner::share::changes::Goal;
+use keyless_cosigner::share::membership::changes::Goal;
 use keyless_rpc::wallet::backend::DescriptorRequest;
 use tss_wallet::keys::{ImportRecord, PrivateKeyToDeal};
 use tss_wallet::redeal::{ImportRefusal, MAX_IMPORTED_SHARES};

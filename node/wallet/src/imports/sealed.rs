@@ -7,7 +7,6 @@ use std::ops::Range;
 use keyless_cosigner::QuorumError;
 use keyless_rpc::wallet::backend::DescriptorRequest;
 use serde::{Deserialize, Serialize};
-use tss_wallet::seal::SealContext;
 use zeroize::Zeroizing;
 
 use crate::quorum::Keys;

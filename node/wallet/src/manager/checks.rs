@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use keyless_cosigner::embedded::EmbeddedError;
 use keyless_cosigner::protocol::keygen;
-use keyless_cosigner::share::directory;
+use keyless_cosigner::share::custody::directory;
 use keyless_signer::error::state::StateError;
 use tss_wallet::WalletDb;
 use tss_wallet::format::NewerFormat;

@@ -7,7 +7,7 @@ use keyless_cosigner::QuorumError;
 use keyless_cosigner::protocol::keygen;
 use keyless_cosigner::protocol::reshare::change::{self, Repeated};
 use keyless_cosigner::protocol::reshare::{self, Request};
-use keyless_cosigner::share::changes::Goal;
+use keyless_cosigner::share::membership::changes::Goal;
 use keyless_cosigner::wire::ReshareKind;
 use keyless_signer::wire::refusal::Refusal;
 use tss_wallet::{MemberId, Roster, RosterError, Split};

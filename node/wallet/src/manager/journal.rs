@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::{fmt, fs, io};
 
-use keyless_cosigner::share::journal::JournalFile;
+use keyless_cosigner::share::membership::journal::JournalFile;
 use keyless_durable as durable;
 
 pub(crate) struct File(pub PathBuf);

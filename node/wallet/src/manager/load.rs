@@ -10,7 +10,7 @@ use bitcoin::Network;
 use keyless_cosigner::embedded::{Embedded, EmbeddedError, Surroundings};
 use keyless_cosigner::env::{Preopened, Store, open_when_free};
 use keyless_cosigner::protocol::keygen;
-use keyless_cosigner::share::{directory, joins};
+use keyless_cosigner::share::custody::{directory, joins};
 use keyless_cosigner::{Cosigner, EpochState};
 use keyless_rpc::wallet::backend::{CreateWallet, Loaded as LoadOutcome};
 use keyless_signer::error::state::StateError;

@@ -9,7 +9,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use keyless_cosigner::embedded::Devquorum;
 use keyless_cosigner::env::Environment;
 use keyless_cosigner::protocol::{displaced, keygen};
-use keyless_cosigner::share::journal::JournalFile;
+use keyless_cosigner::share::membership::journal::JournalFile;
 use keyless_cosigner::{Cosigner, CosignerConfig, Host, Layout, Lock, MembershipConfig};
 use keyless_durable as durable;
 use keyless_p2p::cosigners::{self, Carrier, Identity, Member, Multiaddr, PeerStatus};

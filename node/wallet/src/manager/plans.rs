@@ -4,7 +4,7 @@ use std::io;
 use std::path::PathBuf;
 
 use keyless_api::all_wallets::{Plan, Plans, StorePlan};
-use keyless_cosigner::share::journal::JournalFile as _;
+use keyless_cosigner::share::membership::journal::JournalFile as _;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 

@@ -5,7 +5,7 @@
 use std::path::Path;
 
 use keyless_cosigner::Cosigner;
-use keyless_cosigner::share::directory;
+use keyless_cosigner::share::custody::directory;
 use tss_wallet::store::DAMAGE_REMEDY;
 
 use crate::manager::registry::Registry;

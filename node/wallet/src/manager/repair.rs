@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use keyless_cosigner::env::{Instant, sleep};
 use keyless_cosigner::protocol::reshare::change;
-use keyless_cosigner::share::changes::Goal;
+use keyless_cosigner::share::membership::changes::Goal;
 use keyless_cosigner::{Cosigner, QuorumError};
 use keyless_rpc::wallet::backend::Redealt;
 

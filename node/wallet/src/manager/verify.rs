@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use keyless_cosigner::EpochState;
 use keyless_cosigner::protocol::reshare::restore;
-use keyless_cosigner::share::directory;
+use keyless_cosigner::share::custody::directory;
 use keyless_rpc::wallet::backend::BackupCheck;
 use keyless_signer::error::state;
 use keyless_signer::wire::refusal::peer_name;

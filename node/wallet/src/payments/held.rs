@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use bitcoin::{Amount, OutPoint};
 use keyless_cosigner::protocol::gossip::payments::latest_coins;
 use keyless_cosigner::protocol::requests::listing;
-use keyless_signer::records::record;
 use keyless_signer::wire::course::Matter;
 
 use crate::ledger::SharedLedger;

@@ -1,7 +1,7 @@
 //! The abandonment of a transaction, and its end, as facts. [`Abandonment`] says how several authors' facts combine.
 
 use bitcoin::{OutPoint, Txid};
-use keyless_cosigner::share::facts::Precedence;
+use keyless_cosigner::share::replication::facts::Precedence;
 use keyless_signer::wire::facts::Topic;
 use tss_wallet::wallet::outbox::Origin;
 

@@ -3,7 +3,7 @@
 
 use bitcoin::consensus::encode::{deserialize, serialize};
 use bitcoin::{Block, BlockHash, MerkleBlock, Transaction, Txid};
-use keyless_cosigner::share::facts::Precedence;
+use keyless_cosigner::share::replication::facts::Precedence;
 use keyless_cosigner::wire::Blob;
 use keyless_signer::wire::facts::Topic;
 use tss_wallet::wallet::record::{BlockPosition, TxRecord, TxState};

@@ -2,9 +2,9 @@
 
 use bitcoin::{Address, Script};
 use keyless_cosigner::EpochState;
-use keyless_cosigner::protocol::gossip::without_facts;
+use keyless_cosigner::protocol::older_members;
 use keyless_cosigner::protocol::replication::quota;
-use keyless_cosigner::share::facts::{FactKey, Precedence};
+use keyless_cosigner::share::replication::facts::{FactKey, Precedence};
 use keyless_cosigner::wire::AddressLabel;
 use keyless_signer::wire::facts::{Fact, Topic};
 use tss_wallet::MemberId;
@@ -38,7 +38,7 @@ pub(super) fn publish(step: &mut Step<'_>, script: &Script, origin: Origin) -> R
     }
     // Published even if it is in force: an operator confirms another member's label by setting it again.
     step.publish(key_of(script), Some(&label), Precedence::Explicit)?;
-    without_facts::send_label(step.cosigner.peers(), step.share, || {
+    older_members::send_label(step.cosigner.peers(), step.share, || {
         let key = step.wallet.key_info(script)?.id;
         (key.chain.branch == Branch::External).then(|| AddressLabel { key, label: label.text.clone() })
     });

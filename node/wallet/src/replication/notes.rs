@@ -2,7 +2,7 @@
 
 use bitcoin::consensus::{deserialize, serialize};
 use bitcoin::{OutPoint, Txid};
-use keyless_cosigner::share::facts::FactKey;
+use keyless_cosigner::share::replication::facts::FactKey;
 use keyless_signer::wire::facts::{Fact, Topic};
 use tss_wallet::wallet::Wallet;
 use tss_wallet::wallet::feed::SendNote;

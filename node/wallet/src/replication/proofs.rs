@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bitcoin::consensus::encode::{deserialize, serialize};
 use bitcoin::hashes::Hash;
 use bitcoin::{Block, BlockHash, MerkleBlock, Transaction, Txid};
-use keyless_cosigner::share::facts::{FactKey, Precedence};
+use keyless_cosigner::share::replication::facts::{FactKey, Precedence};
 use keyless_cosigner::wire::Blob;
 use keyless_signer::wire::facts::Topic;
 use tss_wallet::wallet::outbox::Origin;

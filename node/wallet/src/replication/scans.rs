@@ -4,7 +4,7 @@
 //! history, but no coin of a watched address.
 
 use bitcoin::hashes::{Hash, sha256};
-use keyless_cosigner::share::facts::{FactKey, Precedence};
+use keyless_cosigner::share::replication::facts::{FactKey, Precedence};
 use keyless_signer::wire::facts::Topic;
 use tss_wallet::wallet::Wallet;
 

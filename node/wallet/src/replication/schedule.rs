@@ -6,7 +6,7 @@ use std::time::Duration;
 use bdk_chain::BlockId;
 use bitcoin::Txid;
 use keyless_cosigner::env::Instant;
-use keyless_cosigner::share::facts::FactKey;
+use keyless_cosigner::share::replication::facts::FactKey;
 use tss_wallet::wallet::Wallet;
 use tss_wallet::wallet::keychain::ChainId;
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use bitcoin::OutPoint;
 use bitcoin::consensus::encode::{deserialize, serialize};
 use bitcoin::hashes::{Hash, sha256};
-use keyless_cosigner::share::facts::{FactKey, Precedence};
+use keyless_cosigner::share::replication::facts::{FactKey, Precedence};
 use keyless_signer::wire::facts::Topic;
 use tss_wallet::wallet::keychain::imported::StoredDescriptor;
 use tss_wallet::wallet::outbox::Origin;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bitcoin::{BlockHash, Txid};
 use keyless_cosigner::protocol::replication::publish_draft;
-use keyless_cosigner::share::facts::{Draft, FactKey, Precedence};
+use keyless_cosigner::share::replication::facts::{Draft, FactKey, Precedence};
 use keyless_cosigner::{Cosigner, EpochState};
 use keyless_signer::error::facts::FactError;
 use keyless_signer::wire::facts::{Fact, Topic};

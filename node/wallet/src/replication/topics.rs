@@ -2,7 +2,7 @@
 
 use bitcoin::Txid;
 use bitcoin::hashes::Hash;
-use keyless_cosigner::share::facts::FactKey;
+use keyless_cosigner::share::replication::facts::FactKey;
 use keyless_signer::wire::facts::Topic;
 use tss_wallet::wallet::outbox::{Change, Origin};
 

@@ -6,7 +6,7 @@
 use bitcoin::absolute::LockTime;
 use bitcoin::consensus::encode::{deserialize, serialize};
 use bitcoin::{Transaction, Txid};
-use keyless_cosigner::share::facts::Precedence;
+use keyless_cosigner::share::replication::facts::Precedence;
 use keyless_cosigner::wire::Blob;
 use keyless_signer::wire::facts::Topic;
 use tss_wallet::MemberId;

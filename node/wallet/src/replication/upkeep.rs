@@ -1,7 +1,7 @@
 //! Keeps this member's log of settings complete and free of dead facts.
 
 use keyless_cosigner::protocol::replication::{publish, quota};
-use keyless_cosigner::share::facts::compaction;
+use keyless_cosigner::share::replication::facts::compaction;
 use keyless_cosigner::{Cosigner, EpochState};
 use keyless_signer::error::facts::FactError;
 use keyless_signer::schema::keys::OVERFLOW_SHARED;

@@ -3,7 +3,7 @@
 use keyless_api::quorum::SessionState;
 use keyless_cosigner::Cosigner;
 use keyless_cosigner::protocol::reshare::remote;
-use keyless_cosigner::share::changes::{Change, Progress, explain};
+use keyless_cosigner::share::membership::changes::{Change, Progress, explain};
 use keyless_p2p::cosigners::peer_id_of;
 use keyless_rpc::wallet::backend::{
     ApprovalKind, ApprovalRequest, MemberChange, RemoteMember, RemoteQuorum, RemoteWallet, ShareChange, SigningSession,

@@ -5,7 +5,7 @@ use bitcoin::hex::{DisplayHex, FromHex};
 use bitcoin::{Psbt, Transaction};
 use keyless_cosigner::EpochState;
 use keyless_cosigner::protocol::requests;
-use keyless_cosigner::share::blame;
+use keyless_cosigner::share::peers::blame;
 use keyless_rpc::error::RpcError;
 use keyless_rpc::wallet::backend::{
     ApprovalContext, ApprovalRequest, AuditCheck, AuditEntry, Blame, Guarded, PaymentRecord, PendingApproval,

@@ -8,7 +8,7 @@ use keyless_api::all_wallets::{
 };
 use keyless_cosigner::peer_name;
 use keyless_cosigner::protocol::requests::handover;
-use keyless_cosigner::share::changes::Goal;
+use keyless_cosigner::share::membership::changes::Goal;
 use keyless_rpc::error::{Reason, RpcError};
 use keyless_rpc::wallet::backend::{NodeQuery, ReplacementRequest, RestoreWallet, Wallets as _};
 use keyless_signer::schema::approval::Answer;

@@ -10,7 +10,7 @@ use bitcoin::{Network, ScriptBuf};
 use keyless_api::shares::BackupSettings;
 use keyless_cosigner::peer_name;
 use keyless_cosigner::protocol::reshare::{change, remote};
-use keyless_cosigner::share::leavers::Leavers;
+use keyless_cosigner::share::membership::leavers::Leavers;
 use keyless_cosigner::wire::PROTOCOL_VERSION;
 use keyless_p2p::cosigners::{Carrier, SetupCode, fingerprint, public_key_of};
 use keyless_rpc::error::{Reason, RpcError};

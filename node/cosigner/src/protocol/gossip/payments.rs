@@ -15,20 +15,20 @@ use std::collections::BTreeSet;
 use bitcoin::OutPoint;
 use bitcoin::hashes::{Hash, sha256};
 use keyless_signer::error::state::StateError;
-use keyless_signer::schema::keys::{GOSSIPED_PAYMENTS_PREFIX, PAYMENTS_DIGEST_PREFIX};
 use keyless_signer::schema::rows;
+use keyless_signer::schema::keys::{GOSSIPED_PAYMENTS_PREFIX, PAYMENTS_DIGEST_PREFIX};
 use keyless_signer::wire::idempotency::GossipedPayment;
 use parking_lot::MutexGuard;
-use tss_wallet::store::{Batch, Sync};
 use tss_wallet::{Family, MemberId};
+use tss_wallet::store::{Batch, Sync};
 
 use crate::session::admission::limits::Limits;
 use crate::session::messenger::Messenger;
 use crate::share::epoch::EpochState;
-use crate::share::gossiped::{GossipedPayments, MAX_PAYMENTS, first_of};
+use crate::share::payments::gossiped::{GossipedPayments, MAX_PAYMENTS, first_of};
 use crate::share::registry::Shares;
-use crate::wire::replication::Digest;
 use crate::wire::{Message, SessionHeader};
+use crate::wire::replication::Digest;
 
 /// Maximum records in a gossip message that are the sender's own payments.
 const MAX_OWN: usize = MAX_PAYMENTS / 2;

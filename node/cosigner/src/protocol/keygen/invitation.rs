@@ -10,12 +10,13 @@ use tss_wallet::{DkgParams, Epoch, MemberId, Roster, Split};
 use crate::context::config::Settings;
 use crate::context::parts::KeyGeneration;
 use crate::env::Chain;
-use crate::protocol::keygen::pending;
+use crate::older_members::ceremonies;
 use crate::protocol::{fallback, operator};
-use crate::share::latest_approvals::LatestRequest;
-use crate::share::leavers::Leavers;
-use crate::share::names::is_safe_name;
-use crate::wire::{Invitation, PROTOCOL_VERSION, SessionHeader, older_ceremonies};
+use crate::protocol::keygen::pending;
+use crate::share::custody::names::is_safe_name;
+use crate::share::membership::latest_approvals::LatestRequest;
+use crate::share::membership::leavers::Leavers;
+use crate::wire::{Invitation, PROTOCOL_VERSION, SessionHeader};
 
 pub(crate) fn roster_of(invitation: &Invitation) -> Result<Roster, Refusal> {
     let split = if invitation.split { Split::Accepted } else { Split::Refused };
@@ -32,7 +33,7 @@ pub(crate) fn validate(
     invitation: &Invitation,
 ) -> Result<Roster, Refusal> {
     if invitation.version != PROTOCOL_VERSION {
-        return Err(older_ceremonies::refuse_invitation(invitation.version));
+        return Err(ceremonies::refuse_invitation(invitation.version));
     }
     if invitation.network != cx.chain.network().magic().to_bytes() || invitation.genesis != cx.chain.genesis() {
         return Err(Refusal::OtherNetwork);

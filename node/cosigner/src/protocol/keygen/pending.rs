@@ -12,23 +12,23 @@ use std::sync::Arc;
 use futures::future::join_all;
 use keyless_signer::error::state::StateError;
 use keyless_signer::wire::refusal::Refusal;
-use tss_wallet::store::LET_GO;
 use tss_wallet::{Epoch, MemberId, SessionId, ShareStore};
+use tss_wallet::store::LET_GO;
 
 use crate::context::parts::{Custody, KeyGeneration, Transport};
 use crate::env::open_when_free;
+use crate::protocol::{custody, survey};
 use crate::protocol::reshare::join;
 use crate::protocol::share_log::note_once;
-use crate::protocol::{custody, survey};
 use crate::session::messenger::Messenger;
 use crate::session::table::{SessionInfo, SessionKind, Sessions};
-use crate::share::directory;
+use crate::share::custody::directory;
+use crate::share::custody::joins::{Join, self};
+use crate::share::custody::pending::{Fate, Pending, store_acknowledgements, stored_acknowledgements};
 use crate::share::epoch::EpochState;
-use crate::share::joins::{self, Join};
-use crate::share::pending::{Fate, Pending, store_acknowledgements, stored_acknowledgements};
 use crate::share::registry::Shares;
-use crate::wire::acknowledgement::Acknowledgements;
 use crate::wire::{KeygenProgress, Message, SessionHeader};
+use crate::wire::acknowledgement::Acknowledgements;
 
 /// Maximum number of unfinished wallets per coordinator. Each keeps a database open.
 const MAX_PENDING: usize = 8;

@@ -12,23 +12,23 @@ use std::sync::Arc;
 
 use keyless_signer::error::state::StateError;
 use keyless_signer::schema::rows;
-use keyless_signer::state::replica::decode;
 use keyless_signer::state::rosters;
+use keyless_signer::state::replica::decode;
 use keyless_signer::wire::facts::{Fact, Topic};
 use keyless_signer::wire::freeze::{Freeze, FreezeRecord, ObeyedFreeze};
 use keyless_signer::wire::refusal::peer_name;
 use keyless_signer::wire::warnings::Report;
+use tss_wallet::{MemberId, WalletId};
 use tss_wallet::audit::{Entry, Kind};
 use tss_wallet::roster::MAX_MEMBERS;
 use tss_wallet::text::escape_controls;
-use tss_wallet::{MemberId, WalletId};
 
 use crate::context::parts::Publishing;
-use crate::protocol::replication::reports::{has_other_operators, own_report, publish_report, send_unstored};
 use crate::protocol::{lineage, replication, rollback};
-use crate::share::epoch::EpochState;
-use crate::share::exchange::Contact;
+use crate::protocol::replication::reports::{has_other_operators, own_report, publish_report, send_unstored};
 use crate::share::report;
+use crate::share::epoch::EpochState;
+use crate::share::replication::exchange::Contact;
 
 /// The stored facts with the present members' records.
 pub(super) fn stored(share_state: &EpochState) -> Vec<Fact> {

@@ -12,7 +12,7 @@ use crate::context::config::{Layout, Settings};
 use crate::context::parts::Publishing;
 use crate::protocol::replication::{publish, push, quota};
 use crate::share::epoch::EpochState;
-use crate::share::exchange::Outgoing;
+use crate::share::replication::exchange::Outgoing;
 use crate::wire::Blob;
 
 /// Embedded co-signers have one operator, and so nobody to tell.

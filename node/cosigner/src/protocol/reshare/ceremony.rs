@@ -9,23 +9,24 @@ use keyless_signer::share::ceremony::RedealMachine;
 use keyless_signer::share::key::{NewShare, SealingKey};
 use keyless_signer::state::rosters;
 use keyless_signer::wire::refusal::{Refusal, peer_name};
+use tss_wallet::{DkgError, MemberId, Outgoing, PublicKeys, RedealParams, ShareStore};
 use tss_wallet::keys::PrivateKeyToDeal;
 use tss_wallet::redeal::RedealImports;
-use tss_wallet::{DkgError, MemberId, Outgoing, PublicKeys, RedealParams, ShareStore};
 
 use crate::context::parts::Custody;
 use crate::env::Instant;
 use crate::error::{CeremonyFailure, Missing, QuorumError};
+use crate::protocol::{epochs, rollback};
 use crate::protocol::gossip::payments;
 use crate::protocol::reshare::{bans, imports, join, reconcile, removal};
 use crate::protocol::share_log::note;
-use crate::protocol::{epochs, rollback};
 use crate::schema::accusation::Accusation;
 use crate::session::channel::{Received, Session};
 use crate::session::early_messages::EarlyMessages;
+use crate::share::custody::directory;
+use crate::share::custody::joins::Join;
 use crate::share::epoch::EpochState;
-use crate::share::joins::Join;
-use crate::share::{blame, directory};
+use crate::share::peers::blame;
 use crate::timeouts::{CEREMONY_SILENCE, CEREMONY_SILENCE_PER_MEMBER, EPOCH_SWITCH_ACKNOWLEDGEMENT};
 use crate::wire::{Blob, Message, Proposal, ReshareKind};
 

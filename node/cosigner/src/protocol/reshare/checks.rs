@@ -3,18 +3,19 @@
 use std::sync::Arc;
 
 use keyless_signer::wire::refusal::{Refusal, peer_name};
-use tss_wallet::redeal::RedealImports;
 use tss_wallet::{Epoch, MemberId, RedealParams, Roster, Split};
+use tss_wallet::redeal::RedealImports;
 
 use crate::context::parts::{Approving, Vetting};
 use crate::env::{Chain, Environment};
-use crate::protocol::epochs::{self, MAX_EPOCH_JUMP, succession};
+use crate::older_members::ceremonies;
 use crate::protocol::operator;
-use crate::protocol::reshare::consent::{self, Change};
-use crate::protocol::reshare::rules::{params_of, repairs, with_another};
+use crate::protocol::epochs::{MAX_EPOCH_JUMP, self, succession};
 use crate::protocol::reshare::{absent, imports, newcomer, removal, restore};
+use crate::protocol::reshare::consent::{Change, self};
+use crate::protocol::reshare::rules::{params_of, repairs, with_another};
 use crate::share::epoch::EpochState;
-use crate::wire::{Invitation, PROTOCOL_VERSION, Proposal, ReshareKind, SessionHeader, older_ceremonies};
+use crate::wire::{Invitation, PROTOCOL_VERSION, Proposal, ReshareKind, SessionHeader};
 
 /// Finds a member of the old roster that would receive a share without dealing one, and without a repair that operators
 /// are asked to approve.
@@ -55,7 +56,7 @@ pub(crate) async fn validate(
 ) -> Result<(RedealParams, RedealImports), Refusal> {
     let malformed = |why: &str| Refusal::Malformed(why.to_owned());
     if proposal.version != PROTOCOL_VERSION {
-        return Err(older_ceremonies::refuse_proposal(cx.me(), proposal));
+        return Err(ceremonies::refuse_proposal(cx.me(), proposal));
     }
     if proposal.facts.network != cx.chain.network().magic().to_bytes() || proposal.facts.genesis != cx.chain.genesis() {
         return Err(Refusal::OtherNetwork);

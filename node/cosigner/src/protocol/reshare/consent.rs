@@ -9,10 +9,10 @@ use tss_wallet::{Epoch, MemberId, PublicKeys, RedealParams, Roster, ShareStore};
 use crate::context::config::Settings;
 use crate::context::parts::Approving;
 use crate::env::{Chain, Environment};
-use crate::protocol::epochs::succession;
 use crate::protocol::operator;
+use crate::protocol::epochs::succession;
 use crate::share::epoch::EpochState;
-use crate::share::latest_approvals::{LatestRequest, LatestRequests};
+use crate::share::membership::latest_approvals::{LatestRequest, LatestRequests};
 use crate::wire::ReshareKind;
 
 /// The warning shown to the operator of a rolled-back member before it receives a new share.

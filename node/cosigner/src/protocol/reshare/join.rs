@@ -17,11 +17,11 @@ use crate::context::config::Settings;
 use crate::context::parts::{Custody, Gossip};
 use crate::env::Environment;
 use crate::error::QuorumError;
-use crate::protocol::share_log::note_once;
 use crate::protocol::{address_lease, custody};
-use crate::share::directory::{self, remove_unfinished};
+use crate::protocol::share_log::note_once;
+use crate::share::custody::directory::{remove_unfinished, self};
+use crate::share::custody::joins::{Join, was_dealt_by};
 use crate::share::epoch::EpochState;
-use crate::share::joins::{Join, was_dealt_by};
 use crate::share::registry::Shares;
 
 /// Abandons a join that will never complete: erases the dealt shares and removes the directory if it was created for

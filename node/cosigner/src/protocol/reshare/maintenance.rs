@@ -3,13 +3,13 @@
 use crate::context::locks::LockKey;
 use crate::context::parts::ShareChanges;
 use crate::error::QuorumError;
-use crate::protocol::reshare::helpers::Helpers;
-use crate::protocol::reshare::reconcile::{self, Left};
-use crate::protocol::reshare::{bans, change, join, repair, restore, schedule, standby};
 use crate::protocol::{operator, repair_wait, rollback};
+use crate::protocol::reshare::{bans, change, join, repair, restore, schedule, standby};
+use crate::protocol::reshare::helpers::Helpers;
+use crate::protocol::reshare::reconcile::{Left, self};
 use crate::session::admission::limits::Automatic;
-use crate::share::changes::{self, Goal};
 use crate::share::epoch::EpochState;
+use crate::share::membership::changes::{Goal, self};
 
 /// Reconciles every wallet that has unfinished work. Runs periodically and whenever a member connects.
 pub async fn reconcile_all(cx: ShareChanges<'_>) {

@@ -14,11 +14,11 @@ use tss_wallet::{MemberId, PublicKeys, RedealParams, Roster, ShareStore};
 
 use crate::context::parts::Vetting;
 use crate::env::Chain;
-use crate::protocol::reshare::{consent, join};
 use crate::protocol::{fallback, operator, replication};
-use crate::share::changes::Expected;
-use crate::share::latest_approvals::LatestRequest;
-use crate::share::names::is_safe_name;
+use crate::protocol::reshare::{consent, join};
+use crate::share::custody::names::is_safe_name;
+use crate::share::membership::changes::Expected;
+use crate::share::membership::latest_approvals::LatestRequest;
 use crate::wire::{Invitation, Proposal, ReshareKind};
 
 pub(crate) fn validate(

@@ -10,19 +10,19 @@ use tss_wallet::{Epoch, MemberId};
 use crate::context::parts::{Links, Transport};
 use crate::env::Chain;
 use crate::error::{Absence, Missing, MissingList, Obstacle, QuorumError};
-use crate::protocol::epochs::{self, MAX_EPOCH_JUMP};
 use crate::protocol::fallback;
-use crate::protocol::link_wait::{self, LinkWait, Need};
-use crate::protocol::reshare::request::Request;
+use crate::protocol::epochs::{MAX_EPOCH_JUMP, self};
+use crate::protocol::link_wait::{LinkWait, Need, self};
 use crate::protocol::reshare::rules;
-use crate::protocol::survey::{self, Survey};
+use crate::protocol::reshare::request::Request;
+use crate::protocol::survey::{Survey, self};
 use crate::session::messenger::Messenger;
-use crate::share::directory;
+use crate::share::custody::directory;
 use crate::share::epoch::EpochState;
 use crate::timeouts::{IMPORT_REPLY, SURVEY_REPLY};
+use crate::wire::{PROTOCOL_VERSION, Proposal, ReshareKind, Status};
 use crate::wire::imports::ProposedImports;
 use crate::wire::public_keys::encode_keys;
-use crate::wire::{PROTOCOL_VERSION, Proposal, ReshareKind, Status};
 
 /// Waits for the links that a change needs. A short outage of a member that stays is waited out too, because being left out
 /// would cost that member its share. One that leaves is waited for only if the others are too few.

@@ -8,11 +8,11 @@ use keyless_signer::wire::consent::Consent;
 use tss_wallet::{Epoch, MemberId, WalletId};
 
 use crate::context::parts::Polling;
-use crate::protocol::survey::{self, MAX_BEHIND};
+use crate::protocol::survey::{MAX_BEHIND, self};
 use crate::session::channel::Session;
 use crate::session::gather::{Gather, Reply};
 use crate::session::table::SessionKind;
-use crate::share::changes::{Change, Goal};
+use crate::share::membership::changes::{Change, Goal};
 use crate::timeouts::SURVEY_REPLY;
 use crate::wire::{Message, NO_WALLET, PROTOCOL_VERSION, SessionHeader};
 

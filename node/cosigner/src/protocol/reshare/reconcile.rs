@@ -22,13 +22,13 @@ use crate::env::Chain;
 use crate::protocol::epochs::{self, succession};
 use crate::protocol::reshare::{bans, join, removal, restore};
 use crate::protocol::share_log::{note, note_once};
-use crate::protocol::survey::{self, outcomes};
+use crate::protocol::survey::{outcomes, self};
 use crate::session::messenger::Messenger;
+use crate::share::custody::joins::{Join, self};
 use crate::share::epoch::EpochState;
-use crate::share::joins::{self, Join};
 use crate::share::registry::Shares;
-use crate::wire::public_keys::encode_keys;
 use crate::wire::{Message, Outcome, SessionHeader};
+use crate::wire::public_keys::encode_keys;
 
 /// Answers a request for the public keys that this member holds. Former members are answered too, so that they can
 /// learn that they have left.

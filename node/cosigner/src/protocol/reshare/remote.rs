@@ -14,7 +14,7 @@ use crate::protocol::survey;
 use crate::session::channel::Session;
 use crate::session::gather::{Gather, Reply};
 use crate::session::table::SessionKind;
-use crate::share::names::is_safe_name;
+use crate::share::custody::names::is_safe_name;
 use crate::share::registry::Shares;
 use crate::timeouts::SURVEY_REPLY;
 use crate::wire::{Message, NO_WALLET};

@@ -6,30 +6,28 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use keyless_signer::wire::refusal::{Refusal, peer_name};
-use tss_wallet::roster::MAX_MEMBERS;
 use tss_wallet::{Epoch, MemberId, PublicKeys};
+use tss_wallet::roster::MAX_MEMBERS;
 
 use crate::context::locks::LockKey;
 use crate::context::parts::{Resharing, Transport};
 use crate::env::{Environment, Instant};
 use crate::error::{Absence, Missing, MissingList, Obstacle, QuorumError};
-use crate::protocol::reshare::consent::{self, Change};
+use crate::protocol::reshare::{checks, plan, rules};
+use crate::protocol::reshare::consent::{Change, self};
 use crate::protocol::reshare::coordinator::run;
 use crate::protocol::reshare::helpers::Helpers;
 use crate::protocol::reshare::request::{Done, Request};
-use crate::protocol::reshare::{checks, plan, rules};
 use crate::session::admission::limits::Limits;
 use crate::session::channel::{Received, Session};
 use crate::session::clock::slowest_transfer;
 use crate::session::table::{SessionInfo, SessionKind};
-use crate::share::changes::wait::Blockers;
 use crate::share::epoch::EpochState;
+use crate::share::membership::changes::wait::Blockers;
 use crate::share::registry::Shares;
-use crate::timeouts::{
-    CEREMONY_BYTES_PER_MEMBER, REPAIR_ACKNOWLEDGEMENT, REPAIR_POLL, REPAIR_RETRANSMIT, REPAIR_TIMEOUT,
-};
-use crate::wire::public_keys::{decode_keys, encode_keys};
+use crate::timeouts::{CEREMONY_BYTES_PER_MEMBER, REPAIR_ACKNOWLEDGEMENT, REPAIR_POLL, REPAIR_RETRANSMIT, REPAIR_TIMEOUT};
 use crate::wire::{Message, NO_WALLET, ReshareKind, SessionHeader};
+use crate::wire::public_keys::{decode_keys, encode_keys};
 
 /// The reason why this member cannot help with a repair, regardless of operator approval.
 async fn cannot_help(

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use keyless_signer::validate::checked::Checked;
 use keyless_signer::wire::refusal::Refusal;
+use tss_wallet::{MemberId, Outgoing, Recipient, SessionId, SignError};
 use tss_wallet::sign::Verdict;
 use tss_wallet::sign::any_key::{AnyKeyItem, count_ecdsa};
-use tss_wallet::{MemberId, Outgoing, Recipient, SessionId, SignError};
 
 use crate::env::{Chain, Environment};
 use crate::protocol::rollback;
@@ -14,8 +14,8 @@ use crate::schema::accusation::Accusation;
 use crate::session::channel::Session;
 use crate::session::messenger::Messenger;
 use crate::session::table::SessionKind;
-use crate::share::blame;
 use crate::share::epoch::EpochState;
+use crate::share::peers::blame;
 use crate::wire::{Blob, Message, SessionHeader};
 
 /// Minimum lifetime of an approval request. One that expired immediately would be announced to the operator on every

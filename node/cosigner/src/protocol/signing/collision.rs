@@ -20,7 +20,7 @@ use crate::context::parts::Signer;
 use crate::env::Chain;
 use crate::protocol::gossip;
 use crate::share::epoch::EpochState;
-use crate::share::reservations::coins::ReservedCoins;
+use crate::share::payments::reservations::coins::ReservedCoins;
 
 /// Reserves a payment's coins for its coordinator, unless another payment spends one of them.
 pub(crate) fn reserve(

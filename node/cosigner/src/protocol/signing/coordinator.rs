@@ -45,24 +45,24 @@ use crate::protocol::signing::coordinator::chunks::CHUNK;
 use crate::protocol::signing::coordinator::gaps::Lag;
 use crate::protocol::signing::coordinator::selection::{Candidate, Selection};
 pub use crate::protocol::signing::tracker::Caller;
-use crate::protocol::{idempotency, repair_wait};
-use crate::wire::required_feature;
 use keyless_signer::schema::approval::OPEN_SECONDS;
-use keyless_signer::validate::checked::Checked;
 use keyless_signer::validate::request;
+use keyless_signer::validate::checked::Checked;
 use keyless_signer::validate::summary::Requester;
 use keyless_signer::wire::approval::{MAX_REPLACED, Provenance, SignedApproval};
 use keyless_signer::wire::refusal::Refusal;
 
+use crate::older_members::protocol13;
+use crate::protocol::{idempotency, repair_wait};
 use crate::protocol::signing::tracker::{Owner, Tracker};
 use crate::session::clock::slowest_transfer;
 use crate::session::messenger::ExpectedBytes;
 use crate::session::table::SessionInfo;
 use crate::share::epoch::EpochState;
-use crate::share::reservations::coins::ReservedCoins;
+use crate::share::payments::reservations::coins::ReservedCoins;
 use crate::timeouts::{BUSY_BACKOFF, MAX_SIGNING_SESSION, SIGNING_ROUND_TRIPS, SMALL_TRANSFER};
+use crate::wire::{CoinChoice, SessionHeader, SignRequest, Subject, required_feature};
 use crate::wire::version::Feature;
-use crate::wire::{CoinChoice, SessionHeader, SignRequest, Subject, protocol13};
 
 pub use self::delegation::Delegation;
 

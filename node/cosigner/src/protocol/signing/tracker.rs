@@ -156,8 +156,12 @@ impl<'a> Tracker<'a> {
         let state = self.apply(Event::Wait { expires: entry.ask.expires })?;
         obstacle::publish(self.cx.publishing(), self.share_state, &id, missing);
         let published = requests::own_entry(self.cx.me(), self.share_state, &id);
-        let mut next =
-            published.clone().filter(|known| has_waited && known.ask.ending.is_none()).unwrap_or(entry.clone());
+        let mut next = match &published {
+            // This call has published the entry, which names the operators that it has waited for so far.
+            Some(known) if has_waited && known.ask.ending.is_none() => known.clone(),
+            _ => entry.clone(),
+        };
+
         // An earlier call for the same transaction may have handed out signatures.
         let was_signed =
             published.as_ref().is_some_and(|known| known.details.is_released || known.ask.ending == Some(Ending::Done));

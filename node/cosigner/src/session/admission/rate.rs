@@ -3,7 +3,6 @@
 use std::collections::HashMap;
 use std::ops::Deref;
 use std::sync::Arc;
-use std::time::Duration;
 
 use keyless_signer::env::rate::Bucket;
 use parking_lot::{Mutex, MutexGuard};
@@ -130,6 +129,8 @@ impl Deref for CountedBytes {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     #![allow(clippy::unwrap_used)]
     use super::*;
 

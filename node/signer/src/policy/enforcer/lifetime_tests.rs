@@ -1,20 +1,18 @@
 //! Decisions and releases in sequence: what stays reserved, approved and durable.
 
-use crate::error::state::{GuardError, StateError};
+use std::sync::Arc;
+
+use bitcoin::hashes::Hash;
+use bitcoin::{Amount, OutPoint, ScriptBuf, Txid};
+use tss_wallet::audit::{self, Entry};
+use tss_wallet::policy::{Action, Conditions, Denial, Facts, Limit, Policy, Rule, Spend, Subject, Verdict};
+use tss_wallet::{MemberId, WalletDb};
+
 use crate::policy::approvals::Asked;
 use crate::policy::enforcer::participants::Participants;
 use crate::policy::enforcer::{Decision, PolicyEnforcer};
 use crate::schema::approval::{Answer, Approval, OPEN_SECONDS};
 use crate::wire::refusal::Refusal;
-use bitcoin::hashes::Hash;
-use bitcoin::{Amount, OutPoint, ScriptBuf, Txid};
-use std::sync::Arc;
-use std::time::Duration;
-use tokio::time::Instant;
-use tss_wallet::audit::{self, AuditError, Entry};
-use tss_wallet::policy::{Action, Conditions, Denial, Facts, Limit, Policy, Rule, Spend, Subject, Verdict};
-use tss_wallet::store::{Batch, Sync};
-use tss_wallet::{Family, MemberId, WalletDb};
 
 const ONE: Amount = Amount::ONE_BTC;
 

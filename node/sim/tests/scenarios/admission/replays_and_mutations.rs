@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bitcoin::{Amount, OutPoint, ScriptBuf};
-use keyless_cosigner::share::blame::accusations;
+use keyless_cosigner::share::peers::blame::accusations;
 use keyless_cosigner::wire::extension::Notice;
 use keyless_cosigner::wire::idempotency::{KeyAnswer, KeyRequest};
 use keyless_cosigner::wire::{

@@ -8,7 +8,7 @@ use bitcoin::hashes::Hash;
 use bitcoin::hex::FromHex;
 use bitcoin::{Amount, OutPoint, ScriptBuf, Transaction, TxIn, TxOut, Txid, absolute, transaction};
 use keyless_cosigner::env::Chain;
-use keyless_cosigner::share::reservations::coins::ReservedCoins;
+use keyless_cosigner::share::payments::reservations::coins::ReservedCoins;
 use keyless_cosigner::wire::Message;
 use keyless_rpc::wallet::backend::{
     BumpRequest, FeeChoice, FeeRate, PendingApproval, UnspentFilter, WalletHandle, Wallets,

@@ -3,19 +3,19 @@
 //!
 //! They run on threads, because a check never yields: on one thread, two checks of a pair could not overlap.
 
-use keyless_sim::theft::ShareOnDisk;
 use std::collections::BTreeMap;
 
 use bitcoin::hashes::Hash;
 use keyless_cosigner::error::Absence;
 use keyless_cosigner::protocol::signing::coordinator::{self, Terms};
-use keyless_cosigner::share::blame::accusations;
+use keyless_cosigner::share::peers::blame::accusations;
 use keyless_cosigner::wire::{self, Blob, CoinChoice, Frame, Message, SessionHeader, SignRequest, Subject};
 use keyless_p2p::cosigners::Event;
 use keyless_signer::wire::refusal::Refusal;
 use keyless_sim::assert_cause;
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, WAIT_TIMEOUT};
+use keyless_sim::theft::ShareOnDisk;
 use tss_wallet::sign::EcdsaMode;
 use tss_wallet::wallet::keychain::AddressType;
 use tss_wallet::{PartyIndex, SessionId, SignItem, SignParams, SigningSession};

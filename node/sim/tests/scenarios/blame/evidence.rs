@@ -1,6 +1,5 @@
 //! Evidence in accusations: the envelopes that the culprit signed, whatever their subject or size.
 
-use keyless_sim::theft::ShareOnDisk;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +8,7 @@ use bitcoin::hashes::{Hash, sha256};
 use bitcoin::hex::FromHex;
 use keyless_cosigner::schema::accusation::Accusation;
 use keyless_cosigner::session::evidence::EVIDENCE_BYTES;
-use keyless_cosigner::share::blame::accusations;
+use keyless_cosigner::share::peers::blame::accusations;
 use keyless_cosigner::wire::contributions::{self, Contributions};
 use keyless_cosigner::wire::{self, Blob, Message, Proposal, SessionHeader};
 use keyless_p2p::cosigners::memory::Fate;
@@ -17,6 +16,7 @@ use keyless_p2p::cosigners::{Event, PeerId, public_key_of};
 use keyless_signer::wire::refusal::peer_name;
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::until;
+use keyless_sim::theft::ShareOnDisk;
 use tss_wallet::{
     EcdsaModes, Envelope, Expected, Head, MemberId, Outgoing, Recipient, Redeal, RedealParams, SessionId,
     SignedBroadcast, SigningIdentity,

@@ -21,7 +21,6 @@ use keyless_signer::schema::approval::{Approval, Payment};
 use keyless_signer::state::leases::MAX_REPORTED;
 use keyless_signer::validate::checked::Checked;
 use keyless_signer::validate::facts;
-use keyless_signer::validate::request::check;
 use keyless_signer::validate::summary::Requester;
 use keyless_signer::wire::refusal::{Refusal, peer_name};
 use keyless_sim::cluster::{Cluster, wait_for};

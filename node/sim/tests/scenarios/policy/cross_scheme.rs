@@ -14,8 +14,6 @@ use keyless_signer::gate;
 use keyless_signer::schema::keys::POLICY;
 use keyless_signer::schema::records::VersionedPolicy;
 use keyless_signer::validate::checked::Checked;
-use keyless_signer::validate::facts;
-use keyless_signer::validate::request::check;
 use keyless_signer::validate::summary::Requester;
 use keyless_signer::wire::refusal::Refusal;
 use keyless_sim::cluster::Cluster;

@@ -3,26 +3,23 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bitcoin::hashes::Hash;
-use bitcoin::{Amount, OutPoint, ScriptBuf, Txid};
+use bitcoin::{Amount, ScriptBuf};
 use keyless_cosigner::QuorumError;
 use keyless_cosigner::env::Chain;
 use keyless_cosigner::error::Absence;
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_rpc::wallet::backend::{SendNote, WalletHandle, Wallets};
 use keyless_signer::error::state::{GuardError, StateError};
-use keyless_signer::policy::approvals::Asked;
-use keyless_signer::policy::enforcer::{Decision, PolicyEnforcer};
-use keyless_signer::schema::approval::{Answer, Approval, OPEN_SECONDS};
+use keyless_signer::policy::enforcer::PolicyEnforcer;
 use keyless_signer::wire::refusal::Refusal;
 use keyless_sim::cluster::{Cluster, fund, send};
 use keyless_sim::{assert_cause, assert_missing};
 use keyless_wallet::errors::PaymentError;
 use tokio::time::Instant;
 use tss_wallet::audit::{self, AuditError, Entry};
-use tss_wallet::policy::{Action, Conditions, Denial, Facts, Limit, Policy, Rule, Spend, Subject, Verdict};
+use tss_wallet::policy::{Action, Conditions, Denial, Limit, Policy, Rule};
 use tss_wallet::store::{Batch, Sync};
-use tss_wallet::{Family, MemberId, WalletDb};
+use tss_wallet::{Family, WalletDb};
 
 const ONE: Amount = Amount::ONE_BTC;
 

@@ -1,7 +1,6 @@
 //! Races at the end of a ceremony: another proposal, a passphrase change, a crash, or a member that was offline.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bitcoin::Amount;
@@ -17,7 +16,7 @@ use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, Node, fund, send, wait_for};
 use keyless_sim::links::{self, Link};
 use keyless_wallet::errors::DeleteError;
-use tss_wallet::{Epoch, KeyShare, MemberId, WalletDb};
+use tss_wallet::{Epoch, MemberId, WalletDb};
 
 use crate::reshare::epoch_switch::{epochs, read};
 use crate::reshare::missed_membership_change::{is_of_round, name, three_of};

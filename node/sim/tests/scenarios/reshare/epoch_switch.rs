@@ -17,7 +17,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bitcoin::{Amount, ScriptBuf, Txid};
-use keyless_cosigner::share::blame::accusations;
+use keyless_cosigner::share::peers::blame::accusations;
 use keyless_cosigner::wire::{self, Frame, Message, SessionHeader};
 use keyless_cosigner::{EpochState, MembershipConfig};
 use keyless_p2p::cosigners::{PeerId, public_key_of};

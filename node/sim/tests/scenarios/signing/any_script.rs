@@ -7,8 +7,6 @@ use keyless_cosigner::error::{Absence, Missing};
 use keyless_cosigner::protocol::signing::coordinator::{self, Terms};
 use keyless_cosigner::wire::Subject;
 use keyless_signer::validate::checked::Checked;
-use keyless_signer::validate::facts;
-use keyless_signer::validate::request::check;
 use keyless_signer::wire::refusal::Refusal;
 use keyless_sim::cluster::Cluster;
 use keyless_sim::links;

@@ -1,6 +1,5 @@
 //! Byzantine responses to signing requests: false claims about coins or other signers do not block a payment.
 
-use keyless_sim::theft::ShareOnDisk;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -12,7 +11,7 @@ use bitcoin::sighash::{EcdsaSighashType, SighashCache};
 use bitcoin::{Amount, OutPoint, Psbt, ScriptBuf};
 use keyless_cosigner::QuorumError;
 use keyless_cosigner::env::Chain;
-use keyless_cosigner::share::blame::accusations;
+use keyless_cosigner::share::peers::blame::accusations;
 use keyless_cosigner::wire::{self, Blob, Frame, InputKey, Message, SessionHeader, SignRequest, Subject};
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_p2p::cosigners::{Event, PeerId, public_key_of};
@@ -22,6 +21,7 @@ use keyless_sim::assert_cause;
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, fund, send, until};
 use keyless_sim::stored_quorum::copy;
+use keyless_sim::theft::ShareOnDisk;
 use keyless_wallet::WalletOptions;
 use tempfile::TempDir;
 use tokio::time::Instant;

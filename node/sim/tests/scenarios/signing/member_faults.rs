@@ -202,7 +202,7 @@ async fn member_that_cannot_open_its_share_does_not_report_it_as_unknown() {
         stopped.push((dir, options));
     }
     // The second member never saw key generation finish, and the third has no record of the wallet.
-    keyless_cosigner::share::directory::unset_complete(&dirs[1]).unwrap();
+    keyless_cosigner::share::custody::directory::unset_complete(&dirs[1]).unwrap();
     std::fs::remove_dir_all(&dirs[2]).unwrap();
     let in_use = open_when_free(&Disk, &dirs[0].join("db"), LET_GO).await.unwrap();
 

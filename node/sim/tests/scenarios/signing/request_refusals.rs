@@ -341,7 +341,7 @@ async fn reservations_suspensions_bans_and_share_state_block_requests() {
     asker.wallet().unlock("words", 600).await.unwrap();
     asker.accepted(|_| {}).await;
     // A share restored from a backup that other members have not confirmed yet.
-    keyless_cosigner::share::directory::set_unconfirmed(asker.share_state().db(), true).unwrap();
+    keyless_cosigner::share::custody::directory::set_unconfirmed(asker.share_state().db(), true).unwrap();
     drop(share_state);
     let hub = asker.cluster.hub.clone();
     hub.detach(&asker.cluster.nodes[1].options.identity.peer_id());

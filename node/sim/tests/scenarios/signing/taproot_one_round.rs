@@ -1,7 +1,6 @@
 //! One-round Taproot signing: message counts, the lifetime of pre-shared nonces, and which members the coordinator
 //! waits for.
 
-use keyless_sim::theft::ShareOnDisk;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -11,7 +10,7 @@ use bitcoin::sighash::{Prevouts, SighashCache};
 use bitcoin::{Amount, OutPoint, Psbt, TapSighashType, TxOut};
 use keyless_cosigner::EpochState;
 use keyless_cosigner::env::Chain;
-use keyless_cosigner::share::blame::accusations;
+use keyless_cosigner::share::peers::blame::accusations;
 use keyless_cosigner::wire::{
     self, Blob, CoinChoice, Frame, InputKey, Message, SessionHeader, SignRequest, SignerNonces, Subject,
 };
@@ -20,6 +19,7 @@ use keyless_p2p::cosigners::memory::Fate;
 use keyless_rpc::wallet::backend::{PsbtOptions, WalletHandle, Wallets};
 use keyless_signer::wire::refusal::Refusal;
 use keyless_sim::cluster::{Cluster, WAIT_TIMEOUT, until};
+use keyless_sim::theft::ShareOnDisk;
 use tokio::time::Instant;
 use tss_wallet::sign::nonces::POOL_TARGET;
 use tss_wallet::sign::{Commitment, EcdsaMode, NoncePool, Roast, Started};

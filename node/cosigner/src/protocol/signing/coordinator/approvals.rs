@@ -28,7 +28,7 @@ pub(super) struct Collected {
     /// Those that have not approved, with the reasons.
     pub lacking: Vec<Missing>,
     /// An approval has arrived that this member did not hold.
-    pub has_news: bool,
+    pub has_new_approval: bool,
 }
 
 impl Collected {
@@ -52,13 +52,15 @@ impl Request<'_> {
     pub(super) async fn collect(&self, members: &BTreeSet<MemberId>) -> Result<Collected, QuorumError> {
         let held: BTreeSet<MemberId> = self.approvals.borrow().iter().map(|approval| approval.member).collect();
         let replies = self.ask_for_approvals(members).await?;
+
         // A member that does not answer now keeps the approval that it gave earlier.
-        let stands = |approval: &SignedApproval| match replies.get(&approval.member) {
-            Some(Ok(_)) => false,
-            Some(Err(missing)) => !matches!(missing.why, Absence::Refused(Refusal::NeedsApproval | Refusal::Policy(_))),
-            None => true,
+        let is_superseded = |earlier: &SignedApproval| match replies.get(&earlier.member) {
+            Some(Ok(_newer)) => true,
+            Some(Err(missing)) => matches!(missing.why, Absence::Refused(Refusal::NeedsApproval | Refusal::Policy(_))),
+            None => false,
         };
-        let mut all: Vec<_> = self.approvals.take().into_iter().filter(stands).collect();
+        let mut all = self.approvals.take();
+        all.retain(|earlier| !is_superseded(earlier));
         all.extend(replies.values().flatten().cloned());
         let request = (&self.checked.request, gate::origin_of(&self.asking(None)));
         let valid = gate::valid_approvals(self.share_state, &all, request, self.cx.chain.now());
@@ -71,12 +73,12 @@ impl Request<'_> {
             Err(missing) => self.rejections().find(|rejection| rejection.member == member).unwrap_or(missing),
         };
         let lacking = lacking.map(cause).collect();
-        let has_news = valid.iter().any(|approval| !held.contains(&approval.member));
-        if has_news {
+        let has_new_approval = valid.iter().any(|approval| !held.contains(&approval.member));
+        if has_new_approval {
             self.deadline.set(Instant::now() + self.time);
         }
         self.approvals.replace(valid);
-        Ok(Collected { lacking, has_news })
+        Ok(Collected { lacking, has_new_approval })
     }
 
     pub(super) fn holds_approval(&self, member: &MemberId) -> bool {

@@ -36,7 +36,7 @@ impl Request<'_> {
                     if let Some(denial) = collected.denials().next() {
                         return Err(self.give_up(QuorumError::ApprovalDenied(Box::new(denial.clone()))));
                     }
-                    if !collected.has_news {
+                    if !collected.has_new_approval {
                         self.wait(APPROVAL_POLL, collected.awaited(), &MissingList(collected.lacking.clone())).await?;
                     }
                 }
@@ -91,7 +91,7 @@ impl Request<'_> {
         if !selection.asks() || !self.may_suffice(selection) {
             return Err(self.give_up(self.not_enough(selection)));
         }
-        if !collected.has_news {
+        if !collected.has_new_approval {
             let mut causes = collected.lacking.clone();
             // A signer that awaits an approval which was sent to it, and which is valid here, sees it as expired.
             for (member, approvers) in &awaiting {

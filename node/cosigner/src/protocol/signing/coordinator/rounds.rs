@@ -9,21 +9,22 @@ use std::time::Duration;
 
 use keyless_signer::machine::{Attempt, Coordination, MachineError, Reply, Rounds};
 use keyless_signer::wire::refusal::Refusal;
+use tss_wallet::{Epoch, MemberId, PartyIndex, SignError, Signature};
 use tss_wallet::sign::Verdict;
 use tss_wallet::sign::any_key::AnyKeyItem;
-use tss_wallet::{Epoch, MemberId, PartyIndex, SignError, Signature};
 
 use crate::env::{Instant, sleep};
 use crate::error::{Missing, QuorumError};
-use crate::protocol::signing::attempt::{needs_ecdsa, note_failure, post};
+use crate::older_members::protocol13;
 use crate::protocol::signing::authorize;
+use crate::protocol::signing::attempt::{needs_ecdsa, note_failure, post};
 use crate::protocol::signing::coordinator::Request;
 use crate::protocol::signing::coordinator::selection::{Failure, Fault, Selection};
 use crate::session::channel::{Received, Session};
 use crate::session::messenger::Messenger;
 use crate::session::table::SessionStep;
 use crate::timeouts::{BUSY_BACKOFF, ECDSA_ATTEMPT, PER_ACTIVE_SESSION, SIGNING_SILENCE, SIGNING_SILENCE_PER_ITEM};
-use crate::wire::{Message, protocol13};
+use crate::wire::Message;
 
 const MAX_PAUSES: u32 = 4;
 /// The factor by which other members may be slower than this member at the same work.

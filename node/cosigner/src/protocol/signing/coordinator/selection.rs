@@ -10,12 +10,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use keyless_signer::wire::refusal::Refusal;
-use tss_wallet::sign::Verdict;
 use tss_wallet::{MemberId, SignError};
+use tss_wallet::sign::Verdict;
 
 use crate::env::Instant;
 use crate::error::{Absence, Missing, QuorumError};
-use crate::share::failures::RecentFailures;
+use crate::share::peers::failures::RecentFailures;
 
 /// Why an attempt ended without signatures.
 pub(crate) enum Failure {
@@ -249,8 +249,8 @@ mod tests {
     #![allow(clippy::unwrap_used, clippy::panic)]
     use tss_wallet::PartyIndex;
 
+    use crate::share::peers::failures::Failures;
     use super::*;
-    use crate::share::failures::Failures;
 
     const ME: MemberId = MemberId([0; 32]);
 

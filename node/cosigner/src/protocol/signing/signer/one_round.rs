@@ -9,14 +9,14 @@ use keyless_signer::gate::Permit;
 use keyless_signer::machine::{AnswerError, Attempt, answer};
 use keyless_signer::share::nonces::NonceIssuer;
 use keyless_signer::wire::refusal::Refusal;
-use tss_wallet::sign::any_key::Expected;
-use tss_wallet::sign::{Commitment, Commitments, NonceError};
 use tss_wallet::{MemberId, PartyIndex, Signature};
+use tss_wallet::sign::{Commitment, Commitments, NonceError};
+use tss_wallet::sign::any_key::Expected;
 
 use crate::context::config::Settings;
 use crate::context::parts::Signer;
-use crate::protocol::signing::attempt::in_epoch;
 use crate::protocol::signing::authorize;
+use crate::protocol::signing::attempt::in_epoch;
 use crate::protocol::signing::signer::Part;
 use crate::schema::accusation::Accusation;
 use crate::session::admission::rate::CountedBytes;
@@ -25,11 +25,11 @@ use crate::session::clock::Deadline;
 use crate::session::evidence::Evidence;
 use crate::session::messenger::Messenger;
 use crate::session::table::SessionStep;
-use crate::share::blame;
 use crate::share::epoch::EpochState;
+use crate::share::peers::blame;
 use crate::share::registry::Shares;
 use crate::timeouts::NONCE_LIFETIME;
-use crate::wire::{self, Blob, Message, SessionHeader, SignerNonces};
+use crate::wire::{Blob, Message, SessionHeader, SignerNonces, self};
 
 /// The round number in the envelope of a partial signature; see `tss_wallet::sign::answer`.
 const SHARE_ROUND: u16 = 2;

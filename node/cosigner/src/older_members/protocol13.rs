@@ -1,12 +1,12 @@
 //! How the co-signer signs with members that speak protocol 13.
 
-use tss_wallet::sign::{EcdsaMode, LowR};
+use tss_wallet::sign::EcdsaMode;
 
 use crate::timeouts::Timeout;
 
 /// They reach a low R by starting again. A request without a field for another mode means this.
 pub const fn mode() -> EcdsaMode {
-    EcdsaMode::Library(LowR::Restart)
+    crate::wire::default_mode()
 }
 
 /// Starting again takes two more messages each time, and half of the inputs need it each time. This covers a full chunk.

@@ -5,8 +5,8 @@
 pub(crate) mod stored;
 pub(crate) mod wait;
 
-use std::collections::VecDeque;
 use std::fmt;
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,13 +14,13 @@ use keyless_signer::lifecycle::{Event, State};
 use keyless_signer::wire::course::{Ask, Ending};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use tss_wallet::keys::fallback::FallbackTerms;
 use tss_wallet::{Epoch, MemberId, PublicKeys, Roster, SessionId, WalletId};
+use tss_wallet::keys::fallback::FallbackTerms;
 use zeroize::Zeroizing;
 
-use crate::share::changes::stored::StoredChange;
-use crate::share::changes::wait::Wait;
-use crate::share::journal::{Journal, JournalFile};
+use crate::share::membership::changes::stored::StoredChange;
+use crate::share::membership::changes::wait::Wait;
+use crate::share::membership::journal::{Journal, JournalFile};
 
 /// The most finished changes that stay listed, and the most of them that are still listed after a restart.
 const MAX_FINISHED: usize = 256;

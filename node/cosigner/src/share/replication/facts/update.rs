@@ -5,14 +5,14 @@ use std::collections::{BTreeMap, HashMap};
 use keyless_signer::error::facts::FactError;
 use keyless_signer::schema::rows;
 use keyless_signer::wire::facts::{Fact, LogId, Position};
-use tss_wallet::store::{Batch, Sync};
 use tss_wallet::{Family, MemberId, WalletDb, WalletId};
+use tss_wallet::store::{Batch, Sync};
 
-use crate::share::facts::backlog::{Backlog, enqueue};
-use crate::share::facts::cache::Cache;
-use crate::share::facts::dead_locks::Compactions;
-use crate::share::facts::log::{FactKey, LogHead, fact_row_key, index_row_key, read_fact, read_index};
-use crate::share::facts::open_payments::ChangedPayments;
+use crate::share::replication::facts::backlog::{Backlog, enqueue};
+use crate::share::replication::facts::cache::Cache;
+use crate::share::replication::facts::dead_locks::Compactions;
+use crate::share::replication::facts::log::{FactKey, LogHead, fact_row_key, index_row_key, read_fact, read_index};
+use crate::share::replication::facts::open_payments::ChangedPayments;
 
 /// The number of index entries read at a time in search of facts to evict.
 const EVICTION_STEP: usize = 16;

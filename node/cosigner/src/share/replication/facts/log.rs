@@ -3,14 +3,14 @@
 use bitcoin::hashes::{Hash, HashEngine, sha256};
 use keyless_signer::error::facts::FactError;
 use keyless_signer::error::state::UnreadableRow;
-use keyless_signer::schema::keys::{FACT_PREFIX, LOG_HEAD_PREFIX, LOG_INDEX_OMITTED, LOG_INDEX_PREFIX};
 use keyless_signer::schema::rows;
+use keyless_signer::schema::keys::{FACT_PREFIX, LOG_HEAD_PREFIX, LOG_INDEX_OMITTED, LOG_INDEX_PREFIX};
 use keyless_signer::wire::facts::{Fact, FactId, LogId, Position, Topic};
 use serde::{Deserialize, Serialize};
-use tss_wallet::store::{Batch, Sync};
 use tss_wallet::{Family, MemberId, WalletDb, WalletId};
+use tss_wallet::store::{Batch, Sync};
 
-use crate::share::facts::set_hash::SetHash;
+use crate::share::replication::facts::set_hash::SetHash;
 use crate::wire::replication::Digest;
 
 pub(super) const FACT: &str = "a shared record";

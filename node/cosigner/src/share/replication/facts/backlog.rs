@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use keyless_signer::schema::keys::{POSTPONED_PREFIX, UNAPPLIED_PREFIX};
-use tss_wallet::store::{Batch, StoreError};
 use tss_wallet::{Family, WalletDb};
+use tss_wallet::store::{Batch, StoreError};
 
-use crate::share::facts::log::FactKey;
+use crate::share::replication::facts::log::FactKey;
 
 /// No more facts are accepted while this many wait to be applied, as they do while the wallet is not loaded.
 pub const MAX_UNAPPLIED: u64 = 200_000;

@@ -8,7 +8,7 @@ use keyless_signer::schema::approval::OPEN_SECONDS_UNATTENDED;
 use tss_wallet::{MemberId, SessionId};
 
 use crate::env::Instant;
-use crate::share::reservations::Wait;
+use crate::share::payments::reservations::Wait;
 use crate::timeouts::KEY_WAITER_TTL;
 use crate::wire::idempotency::KeyRequest;
 

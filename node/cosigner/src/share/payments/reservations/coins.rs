@@ -15,11 +15,8 @@ use parking_lot::Mutex;
 use tss_wallet::MemberId;
 
 use crate::env::Instant;
-use crate::share::reservations::Wait;
-use crate::timeouts::{
-    COIN_RESERVED_AFTER_SIGNING, COIN_RESERVED_WHILE_SIGNING, COIN_WAIT, COIN_WAIT_PER_COIN, COIN_WAIT_ROUND_TRIPS,
-    COIN_WAITER_TTL, MAX_COIN_WAIT,
-};
+use crate::share::payments::reservations::Wait;
+use crate::timeouts::{COIN_RESERVED_AFTER_SIGNING, COIN_RESERVED_WHILE_SIGNING, COIN_WAIT, COIN_WAITER_TTL, COIN_WAIT_PER_COIN, COIN_WAIT_ROUND_TRIPS, MAX_COIN_WAIT};
 
 /// Maximum reserved coins. Beyond it, payments are signed without a reservation.
 const MAX_COINS: usize = 50_000;

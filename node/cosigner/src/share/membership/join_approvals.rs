@@ -13,7 +13,7 @@ use tss_wallet::policy::Denial;
 use tss_wallet::store::Batch;
 
 use crate::env::Observer;
-use crate::share::journal::{Journal, JournalFile};
+use crate::share::membership::journal::{Journal, JournalFile};
 
 /// The approval requests of wallets that this node is asked to join.
 #[derive(Default)]

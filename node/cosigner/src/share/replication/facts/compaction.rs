@@ -9,8 +9,8 @@ use keyless_signer::error::facts::FactError;
 use keyless_signer::wire::facts::{Compaction, Topic};
 use tss_wallet::MemberId;
 
-use crate::share::facts::FactStore;
-use crate::share::facts::update::Update;
+use crate::share::replication::facts::FactStore;
+use crate::share::replication::facts::update::Update;
 
 /// The number of changes to locks between two searches for dead facts.
 const SEARCH_INTERVAL: usize = 500;

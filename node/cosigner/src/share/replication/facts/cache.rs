@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use keyless_signer::wire::facts::{Fact, Topic};
 
-use crate::share::facts::log::FactKey;
+use crate::share::replication::facts::log::FactKey;
 
 /// The facts with a value, by topic and subject prefix. The logs' quotas bound them.
 #[derive(Default)]

@@ -4,7 +4,7 @@ use keyless_signer::error::facts::FactError;
 use keyless_signer::wire::facts::{LogId, Position};
 use tss_wallet::WalletDb;
 
-use crate::share::facts::log::{fingerprint, read_fact, read_index_after, size_of_fact};
+use crate::share::replication::facts::log::{fingerprint, read_fact, read_index_after, size_of_fact};
 use crate::wire::replication::{CHUNK_FACTS, Chunk, MAX_CHUNKS, PAGE_BYTES, Page, Range};
 
 /// The request for all facts of a log after a position that this member lacks.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use keyless_signer::wire::course::PAYMENT;
 use keyless_signer::wire::facts::Topic;
 
-use crate::share::facts::log::FactKey;
+use crate::share::replication::facts::log::FactKey;
 
 /// Beyond this many changes, all requests are read again.
 const MAX_CHANGED: usize = 4_096;

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use keyless_signer::wire::course::Ending;
 use serde::{Deserialize, Serialize};
-use tss_wallet::keys::fallback::FallbackTerms;
 use tss_wallet::{Epoch, MemberId, PublicKeys, SessionId, WalletId};
+use tss_wallet::keys::fallback::FallbackTerms;
 
 use crate::env::Instant;
-use crate::share::changes::wait::{StoredWait, Wait};
-use crate::share::changes::{Change, Completed, Creation, Goal, Progress};
+use crate::share::membership::changes::{Change, Completed, Creation, Goal, Progress};
+use crate::share::membership::changes::wait::{StoredWait, Wait};
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct StoredChange {

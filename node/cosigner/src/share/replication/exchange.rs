@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use tss_wallet::MemberId;
 
 use crate::env::Instant;
-use crate::share::facts::size_of_fact;
+use crate::share::replication::facts::size_of_fact;
 use crate::timeouts::MAINTENANCE_INTERVAL;
 use crate::wire::replication::{Digest, PAGE_BYTES};
 

@@ -1,0 +1,5 @@
+//! What keeps the payments of different members apart.
+
+pub mod reservations;
+pub mod gossiped;
+pub mod deferred;

@@ -1,0 +1,4 @@
+//! The replicated facts, and the progress of their exchange.
+
+pub mod facts;
+pub mod exchange;
