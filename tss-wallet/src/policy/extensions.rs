@@ -6,6 +6,7 @@ use super::{Action, Limit, MAX_WINDOW_SECONDS, Policy, Rule};
 
 const FEE_BUDGETS: &str = "fee_budgets";
 const DESCRIPTORS: &str = "descriptors";
+const ONE_APPROVAL_PER_USER: &str = "one_approval_per_user";
 
 /// The row of a share's claims that lists every descriptor that was ever registered there, as UTF-8 lines. The shares alone do not
 /// find those coins, so the row outlasts the policy, and needs no co-signer to be read from a backup.
@@ -21,6 +22,8 @@ pub struct Extensions {
     /// Public descriptors with two branches, each containing a key of the quorum. In a transaction that spends only one's coins, an
     /// output to its second branch is change.
     pub descriptors: Vec<String>,
+    /// An approval does not count if a user of the same name has approved the request on another member.
+    pub one_approval_per_user: bool,
 }
 
 /// Why [`Extensions`] do not fit their policy.
@@ -37,7 +40,8 @@ pub enum ExtensionError {
 }
 
 impl Extensions {
-    pub(super) const NONE: Self = Self { fee_budgets: BTreeMap::new(), descriptors: Vec::new() };
+    pub(super) const NONE: Self =
+        Self { fee_budgets: BTreeMap::new(), descriptors: Vec::new(), one_approval_per_user: false };
 
     /// Whether these settings change nothing.
     #[must_use]
@@ -72,13 +76,16 @@ impl Extensions {
     /// # Errors
     /// Fails if a value cannot be encoded.
     pub fn to_fields(&self) -> Result<BTreeMap<String, Vec<u8>>, postcard::Error> {
-        let Self { fee_budgets, descriptors } = self;
+        let Self { fee_budgets, descriptors, one_approval_per_user } = self;
         let mut fields = BTreeMap::new();
         if !fee_budgets.is_empty() {
             fields.insert(FEE_BUDGETS.to_owned(), postcard::to_allocvec(fee_budgets)?);
         }
         if !descriptors.is_empty() {
             fields.insert(DESCRIPTORS.to_owned(), postcard::to_allocvec(descriptors)?);
+        }
+        if *one_approval_per_user {
+            fields.insert(ONE_APPROVAL_PER_USER.to_owned(), postcard::to_allocvec(one_approval_per_user)?);
         }
         Ok(fields)
     }
@@ -94,6 +101,7 @@ impl Extensions {
             match name.as_str() {
                 FEE_BUDGETS => extensions.fee_budgets = postcard::from_bytes(value)?,
                 DESCRIPTORS => extensions.descriptors = postcard::from_bytes(value)?,
+                ONE_APPROVAL_PER_USER => extensions.one_approval_per_user = postcard::from_bytes(value)?,
                 _ => return Ok(None),
             }
         }

@@ -31,6 +31,12 @@ impl FullPolicy {
         Self { extensions, ..self }
     }
 
+    /// Whether a user's approval counts on only one member. `distinct_approver` includes that.
+    #[must_use]
+    pub const fn counts_users_once(&self) -> bool {
+        self.extensions.one_approval_per_user || self.restrictions.approvals.distinct_approver
+    }
+
     /// [`Policy::judge`] with the extensions.
     pub fn judge(&self, facts: &Facts, book: &SpendBook) -> Verdict {
         self.policy.judge_with(&self.extensions, facts, book)

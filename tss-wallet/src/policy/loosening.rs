@@ -17,7 +17,13 @@ impl FullPolicy {
     pub fn loosenings_on(&self, me: MemberId, new: &Self, peerid_of: &dyn Fn(&MemberId) -> String) -> Vec<String> {
         let added = new.extensions.descriptors.iter().filter(|text| !self.extensions.descriptors.contains(text));
         let added = added.map(|text| format!("The change of the descriptor {text} no longer counts as a payment."));
-        [weakened_guards(self, new), widened_rules(me, self, new, peerid_of), added.collect()].concat()
+        let repeats =
+            self.loses_one_approval_per_user(new).then(|| "One user can approve on several members.".to_owned());
+        [weakened_guards(self, new), widened_rules(me, self, new, peerid_of), added.chain(repeats).collect()].concat()
+    }
+
+    const fn loses_one_approval_per_user(&self, new: &Self) -> bool {
+        self.extensions.one_approval_per_user && !new.counts_users_once()
     }
 
     /// [`Self::loosenings_on`] a member that no rule names.
@@ -59,8 +65,11 @@ impl FullPolicy {
         };
         let delay_seconds = self.loosening_delay_seconds.max(new.loosening_delay_seconds);
         let kept = self.extensions.descriptors.iter().filter(|text| new.extensions.descriptors.contains(text));
-        let extensions =
-            Extensions { fee_budgets: ruling.extensions.fee_budgets.clone(), descriptors: kept.cloned().collect() };
+        let extensions = Extensions {
+            fee_budgets: ruling.extensions.fee_budgets.clone(),
+            descriptors: kept.cloned().collect(),
+            one_approval_per_user: new.extensions.one_approval_per_user || self.loses_one_approval_per_user(new),
+        };
         Self::new(policy, Restrictions { approvals, cross_scheme }, delay_seconds).with_extensions(extensions)
     }
 }
@@ -271,6 +280,29 @@ mod tests {
     fn loosened(old: &Policy, new: &Policy) -> Vec<String> {
         let [old, new] = [old, new].map(|policy| (policy.clone(), Restrictions::default()));
         loosened_with(&old, &new, &ToString::to_string)
+    }
+
+    #[test]
+    fn dropping_one_approval_per_user_loosens_unless_distinct_approver_replaces_it() {
+        let policy = |one_approval_per_user, distinct_approver| {
+            let approvals = ApprovalRules { distinct_approver, ..ApprovalRules::default() };
+            let extensions = Extensions { one_approval_per_user, ..Extensions::default() };
+            FullPolicy::new(Policy::strict(), approvals.into(), 0).with_extensions(extensions)
+        };
+        let once = policy(true, false);
+        let neither = policy(false, false);
+        let distinct = policy(false, true);
+
+        assert_eq!(once.loosenings(&neither, &ToString::to_string), ["One user can approve on several members."]);
+        assert_eq!(once.tightened_by(&neither), once);
+        for (old, new) in [(&neither, &once), (&once, &distinct)] {
+            assert_eq!(old.loosenings(new, &ToString::to_string), [""; 0]);
+            assert_eq!(old.tightened_by(new), *new);
+        }
+
+        let stored = [("one_approval_per_user".to_owned(), vec![1])].into();
+        assert_eq!(once.extensions.to_fields().as_ref(), Ok(&stored));
+        assert_eq!(Extensions::from_fields(&stored), Ok(Some(once.extensions)));
     }
 
     #[test]
