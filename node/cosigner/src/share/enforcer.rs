@@ -97,6 +97,10 @@ impl State {
         self.policy.as_ref().is_some_and(|full| full.restrictions.approvals.distinct_approver)
     }
 
+    fn counts_users_once(&self) -> bool {
+        self.policy.as_ref().is_some_and(FullPolicy::counts_users_once)
+    }
+
     fn closest_rule(&self, facts: &Facts) -> Option<ClosestRule> {
         self.policy.as_ref()?.closest_rule(facts, &self.book)
     }

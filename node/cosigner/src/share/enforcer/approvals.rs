@@ -92,9 +92,18 @@ impl PolicyEnforcer {
         seen.into_iter().skip(skipped).cloned().collect()
     }
 
-    /// The current user, if the policy needs distinct approvers and the user is among those who approved on other members.
+    /// The current user, if the policy counts each user once and the user is among those who approved on other members.
     pub fn repeated_approver(&self, others: &BTreeSet<String>) -> Option<String> {
-        caller::user().filter(|user| others.contains(user) && self.wants_distinct_approver())
+        caller::user().filter(|user| others.contains(user) && self.state().counts_users_once())
+    }
+
+    /// The requests of any kind that this user has approved, and that have not expired.
+    pub fn approved_by(&self, user: &str, now: u64) -> Vec<([u8; 32], Approval)> {
+        let state = self.state();
+        let rows = state.approvals.all.iter().filter(|(request, row)| {
+            row.users.answered.as_deref() == Some(user) && state.approvals.answer(request, now) == Some(Ok(()))
+        });
+        rows.map(|(request, row)| (*request, row.clone())).collect()
     }
 
     /// Durably forgets the operator's rejection, so that the same request would be put to the operator again. Returns false

@@ -213,7 +213,7 @@ fn evaluate(state: &State, facts: &Facts, who: &Participants) -> (Verdict, BTree
         (Verdict::Sign { rule }, true) => Verdict::Ask { rule, why: None },
         (verdict, _) => verdict,
     };
-    match required.iter().find_map(|member| who.obstacle(&policy.restrictions.approvals, member, &required)) {
+    match required.iter().find_map(|member| who.obstacle(policy, member, &required)) {
         Some(denial) => refuse(denial),
         None => (verdict, required),
     }
@@ -239,9 +239,11 @@ fn with_answer(state: &State, facts: &Facts, who: &Participants, verdict: Verdic
 fn approval_counts(state: &State, facts: &Facts, who: &Participants, doubt: Option<Denial>) -> bool {
     state.approvals.all.get(&facts.request).is_some_and(|row| {
         let has_another_part = |user: &String| {
-            row.users.asked.contains(user) || who.user_on(&who.me) == Some(user) || who.has_approved_elsewhere(user)
+            let has_asked = row.users.asked.contains(user) || who.user_on(&who.me) == Some(user);
+            (has_asked && state.wants_distinct_approver())
+                || (who.has_approved_elsewhere(user) && state.counts_users_once())
         };
-        let is_void = state.wants_distinct_approver() && row.users.answered.as_ref().is_some_and(has_another_part);
+        let is_void = row.users.answered.as_ref().is_some_and(has_another_part);
         !is_void && concerns_of(who, doubt).iter().all(|concern| row.shows(concern))
     })
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tss_wallet::MemberId;
-use tss_wallet::policy::{ApprovalRules, Denial};
+use tss_wallet::policy::{Denial, FullPolicy};
 
 use crate::schema::approval::Concern;
 use crate::wire::approval::COOKIE_USER;
@@ -70,7 +70,7 @@ impl Participants {
     /// Why waiting for the approval of another member would be in vain, if it would.
     pub(super) fn obstacle(
         &self,
-        rules: &ApprovalRules,
+        policy: &FullPolicy,
         member: &MemberId,
         required: &BTreeSet<MemberId>,
     ) -> Option<Denial> {
@@ -80,8 +80,8 @@ impl Participants {
         } else if !self.can_collect {
             " (upgrade Keyless on the member that asks, so that it collects approvals)".to_owned()
         } else {
-            let user = approver.filter(|_| rules.distinct_approver)?;
-            if self.user_on(member) == Some(user) {
+            let user = approver.filter(|_| policy.counts_users_once())?;
+            if policy.restrictions.approvals.distinct_approver && self.user_on(member) == Some(user) {
                 format!(" by another user than \"{user}\", who made the request")
             } else if self.gave_approval(user, |other| other != member && required.contains(other)) {
                 format!(" by another user than \"{user}\", who has also approved it on another member")
