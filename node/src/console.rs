@@ -8,7 +8,8 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use keyless_console::{CallError, Config, Console, Feed, Node, Origin, StartError, Tls};
+use keyless_api::people::{Guard, Rights};
+use keyless_console::{CallError, Config, Console, Feed, Node, Origin, People, StartError, Tls};
 use keyless_kernel::Args;
 use keyless_p2p::cosigners::{self, Lookup, address};
 use keyless_rpc::error::{Cause, CoreCause, Explained, Reason};
@@ -115,7 +116,7 @@ fn call_error(Explained { error, cause, .. }: Explained) -> CallError {
     CallError { code: error.code, message: error.message, kind, data }
 }
 
-pub struct Backend(pub Gateway, pub cosigners::Names);
+pub struct Backend(pub Gateway, pub cosigners::Names, pub Arc<People>);
 
 #[async_trait]
 impl Node for Backend {
@@ -146,6 +147,32 @@ impl Node for Backend {
             .await
             .ok_or_else(|| CallError::forbidden(user, method))?;
         result.map_err(call_error)
+    }
+
+    fn people(&self) -> &People {
+        &self.2
+    }
+
+    fn guard(&self, method: &str) -> Guard {
+        Gateway::guard(method)
+    }
+
+    fn person_may_call(&self, person: &Rights, method: &str) -> bool {
+        Gateway::person_may_call(person, method)
+    }
+
+    async fn call_as_person(
+        &self,
+        person: &Rights,
+        wallet: Option<&str>,
+        method: &str,
+        params: &str,
+    ) -> Result<String, CallError> {
+        self.0.call_as_person(person, wallet, method, params).await.map_err(call_error)
+    }
+
+    async fn log_access(&self, user: &str, outcome: &'static str, detail: &str) {
+        self.0.log_access(user, outcome, detail).await;
     }
 
     fn fingerprint(&self, peer_id: &str) -> Option<String> {

@@ -12,6 +12,7 @@ use std::time::Instant;
 use async_trait::async_trait;
 use bitcoin::hashes::{Hash as _, sha256};
 use bitcoin::{Network, TxOut, Txid};
+use keyless_api::people::Directory;
 use keyless_kernel::{Args, Kernel, RpcCall};
 use keyless_rpc::RpcError;
 use keyless_rpc::backend::{Control, KernelRpc, ZmqNotification};
@@ -166,6 +167,10 @@ impl Control for Process {
 
     fn console_link(&self, user: &str) -> Option<String> {
         self.console.link(user)
+    }
+
+    fn people(&self) -> Option<Arc<dyn Directory>> {
+        Some(self.console.people()?)
     }
 
     async fn enable_console(&self) -> Result<(), RpcError> {

@@ -88,6 +88,11 @@ pub trait Control: Send + Sync {
         None
     }
 
+    #[doc(hidden)]
+    fn people(&self) -> Option<Arc<dyn keyless_api::people::Directory>> {
+        None
+    }
+
     /// Turns the web console on, now and at later starts.
     async fn enable_console(&self) -> Result<(), RpcError> {
         Err(RpcError::misc("This node has no web console"))

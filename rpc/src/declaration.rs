@@ -7,6 +7,8 @@ mod answer;
 mod common;
 mod param;
 
+use keyless_api::people::Guard;
+pub(crate) use keyless_api::people::Role;
 use keyless_api::shape::{Field, Shape, field};
 
 pub(crate) use self::answer::{Answer, AnswerFn, Reply, answer, results_of, through_traits};
@@ -23,29 +25,6 @@ pub(crate) mod prelude {
     pub(crate) use super::param::{opt, req};
     pub(crate) use super::{Declaration, Param, answer, core, kernel, node, own, params};
     pub(crate) use crate::table::{Category, Kind};
-}
-
-/// A role of `-rpcrole`. An administrator may call every method, and every role may call a viewer's.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Role {
-    /// Changes nothing, names no file and starts no scan.
-    Viewer,
-    /// Asks for signatures, or changes addresses, coins and labels. The members' policies still decide what is signed.
-    Payer,
-    /// Answers requests, or stops all signing.
-    Approver,
-    Administrator,
-}
-
-impl Role {
-    pub(crate) const fn name(self) -> &'static str {
-        match self {
-            Self::Viewer => "viewer",
-            Self::Payer => "payer",
-            Self::Approver => "approver",
-            Self::Administrator => "administrator",
-        }
-    }
 }
 
 /// Whether a call waits, and whether it broadcasts.
@@ -86,6 +65,9 @@ pub(crate) struct Declaration {
     /// The role that may call it.
     pub role: Role,
     pub effect: Effect,
+    pub guard: Guard,
+    /// It can record an approval, so it never runs during the removal of a person.
+    pub approves: bool,
     /// `None` if Core's handler answers.
     pub answer: Option<AnswerFn>,
     /// It becomes a task only once it has to wait.
@@ -113,6 +95,8 @@ pub(crate) const fn kernel(name: &'static str, category: Category, role: Role, e
         method: Method::kernel(name, category, &[]),
         role,
         effect,
+        guard: if matches!(role, Role::Viewer) { Guard::Open } else { Guard::Touch },
+        approves: false,
         answer: None,
         is_usually_brief: false,
         joins_repeats: false,
@@ -181,6 +165,23 @@ impl Declaration {
     /// Core's handler answers it on the thread that read the request.
     pub(crate) const fn brief(self) -> Self {
         Self { method: self.method.brief(), ..self }
+    }
+
+    /// A person calls it without a touch of a passkey, and so can a thief of that person's login cookie.
+    pub(crate) const fn without_touch(self) -> Self {
+        Self { guard: Guard::Open, ..self }
+    }
+
+    pub(crate) const fn granting_access(self) -> Self {
+        Self { guard: Guard::GrantsAccess, ..self }
+    }
+
+    pub(crate) const fn making_login(self) -> Self {
+        Self { guard: Guard::MakesLogin, ..self }
+    }
+
+    pub(crate) const fn approving(self) -> Self {
+        Self { approves: true, ..self }
     }
 
     pub(crate) const fn joining_repeats(self) -> Self {

@@ -13,6 +13,9 @@ pub use self::cause::{Cause, CoreCause, Explained};
 pub use self::reason::Reason;
 pub use self::scope::{Causes, explain};
 
+/// The code of a call that the user may not make.
+pub(crate) const FORBIDDEN: i32 = -32001;
+
 /// Numeric codes, as scripts read them.
 pub mod code {
     pub const RPC_INVALID_REQUEST: i32 = -32600;

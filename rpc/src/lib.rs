@@ -15,6 +15,7 @@
 //! | `help` | the layout of `help`; the generated reference pages |
 //! | [`args`] | named and positional arguments, type checks, accessors with Core's error texts |
 //! | [`backend`] | the traits a node implements, and the context of a call |
+//! | `access_log` | the audit log's entries about people, logins and unlocking |
 //! | [`caller`] | the user of the current call, for a backend's records |
 //! | [`json`], [`amount`], [`error`], [`subnet`] | values with order and digits kept; money; codes; address ranges |
 //! | `recovery_line` | what a member tells the machine that replaces another |
@@ -42,6 +43,7 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
+mod access_log;
 pub mod amount;
 pub mod args;
 pub mod backend;

@@ -5,6 +5,7 @@
 //! | `blockchain`, `transactions`, `hidden` | rows that Core's handlers answer |
 //! | `net` | the Bitcoin network, over [`crate::backend::Network`] |
 //! | `control` | help, stop, uptime |
+//! | `people` | the people who log in with passkeys |
 //! | `proofs` | verifymessageproof |
 //! | `regtest` | faucet |
 
@@ -12,6 +13,7 @@ mod blockchain;
 pub(crate) mod control;
 mod hidden;
 mod net;
+pub(crate) mod people;
 mod proofs;
 mod regtest;
 mod transactions;
@@ -31,6 +33,7 @@ pub(crate) const GROUPS: &[Group] = &[
     ("Hidden", hidden::METHODS),
     ("Network", net::METHODS),
     ("Control", control::METHODS),
+    ("People", people::METHODS),
     ("Verifying proofs", proofs::METHODS),
     ("Regtest", regtest::METHODS),
 ];

@@ -147,13 +147,31 @@ struct Shared {
     rest: bool,
 }
 
+/// How a caller falls short of an administrator.
+#[derive(Clone, Copy)]
+struct Limits {
+    has_limiting_role: bool,
+    may_approve: bool,
+}
+
 impl Shared {
+    fn limits_of(&self, user: &str) -> Limits {
+        Limits {
+            has_limiting_role: self.access.roles().limits(user),
+            may_approve: self.access.may_call(user, "approvesigning"),
+        }
+    }
+
     /// Calls a method that the user of `ctx` may call.
     async fn call(&self, method: &str, params: &Value, ctx: Ctx) -> Result<String, Explained> {
-        if self.access.roles().limits(&ctx.user) {
+        self.call_within(self.limits_of(&ctx.user), method, params, ctx).await
+    }
+
+    async fn call_within(&self, limits: Limits, method: &str, params: &Value, ctx: Ctx) -> Result<String, Explained> {
+        if limits.has_limiting_role {
             roles::subjects::check(&self.dispatcher, method, params, &ctx).await?;
         }
-        let is_limited = self.access.roles().limits(&ctx.user) || !self.access.may_call(&ctx.user, "approvesigning");
+        let is_limited = limits.has_limiting_role || !limits.may_approve;
         crate::caller::limited(is_limited, self.dispatcher.call(method, params, ctx)).await
     }
 }

@@ -1,6 +1,6 @@
-// Live updates, local times, copy buttons, file choosers, the theme and the unit. Every page is rendered by the node: this
-// script fetches the current page again when a subscription reports a change, and patches the differences into the
-// document.
+// Live updates, local times, copy buttons, file choosers, passkeys, the theme and the unit. Every page is rendered by the
+// node: this script fetches the current page again when a subscription reports a change, and patches the differences into
+// the document.
 "use strict";
 
 (() => {
@@ -194,27 +194,135 @@
     }
   });
 
-  /**
-   * Submits a form with a backup file: its fields, a line feed, and the file.
-   * @param {HTMLFormElement} form
-   * @param {File[]} files
-   */
-  async function upload(form, files) {
-    const fields = new URLSearchParams([...new FormData(form)].map(([name, value]) => [name, String(value)]));
-    const sizes = files.map((file) => file.size);
-    fields.set("sizes", sizes.slice(0, -1).join());
+  /** @param {string} text An empty text hides the message. */
+  function showFailure(text) {
     const failure = document.getElementById("failure");
-    failure?.toggleAttribute("hidden", true);
-    const body = new Blob([`${fields}\n`, ...files]);
-    const response = await fetch(form.action, { method: "POST", body }).catch(() => undefined);
-    if (response?.redirected) return location.assign(response.url);
-    form.ariaBusy = null;
-    const names = files.map((file) => file.name).join(", ");
-    failure?.replaceChildren(`The upload of ${names} has failed. ${causeOf(response?.status)}`);
-    failure?.toggleAttribute("hidden", false);
+    failure?.replaceChildren(text);
+    failure?.toggleAttribute("hidden", text === "");
   }
 
-  /** @param {number | undefined} status The HTTP status of a failed upload, if there was an answer. */
+  /** @param {string} text */
+  function fromBase64Url(text) {
+    return Uint8Array.from(atob(text.replaceAll("-", "+").replaceAll("_", "/")), (byte) => byte.charCodeAt(0));
+  }
+
+  /** @param {ArrayBuffer} buffer */
+  function toBase64Url(buffer) {
+    return btoa(String.fromCharCode(...new Uint8Array(buffer))).replaceAll("+", "-").replaceAll("/", "_").replaceAll("=", "");
+  }
+
+  /**
+   * Creates or uses a passkey. Not all browsers of 2024 convert WebAuthn's JSON themselves.
+   * @param {any} publicKey The node's options.
+   */
+  async function askAuthenticator(publicKey) {
+    if (!window.PublicKeyCredential) throw new Error("This browser offers no passkeys. Open the page in another browser.");
+    publicKey.challenge = fromBase64Url(publicKey.challenge);
+    for (const key of publicKey.allowCredentials ?? publicKey.excludeCredentials ?? []) key.id = fromBase64Url(key.id);
+    if (publicKey.user) {
+      publicKey.user.id = fromBase64Url(publicKey.user.id);
+      // Android syncs only discoverable passkeys.
+      publicKey.authenticatorSelection.residentKey = "preferred";
+    }
+
+    const answer = await navigator.credentials[publicKey.user ? "create" : "get"]({ publicKey });
+    const { id, type, response } = /** @type {PublicKeyCredential} */ (answer);
+    const parts = ["clientDataJSON", ...(publicKey.user ? ["attestationObject"] : ["authenticatorData", "signature"])];
+    const encoded = parts.map((part) => [part, toBase64Url(Reflect.get(response, part))]);
+    return { id, rawId: id, type, response: Object.fromEntries(encoded) };
+  }
+
+  /**
+   * Gets a challenge for the fields, and adds the passkey's reply to them, unless the node needs none.
+   * @param {URLSearchParams} fields
+   * @param {string} name The reply's field.
+   * @param {string} url
+   */
+  async function addReply(fields, name, url) {
+    const response = await fetch(url, { method: "POST", body: fields }).catch(() => undefined);
+    if (!response) throw new Error("The node does not answer. Nothing was changed.");
+    if (response.status === 204) return;
+    if (response.status === 413) throw new Error("The form is too large. Split the file into parts.");
+    if (!response.ok) {
+      const isText = response.headers.get("content-type")?.startsWith("text/plain");
+      throw new Error(isText ? await response.text() : causeOf(response.status));
+    }
+    const { ticket, options } = await response.json();
+    fields.set(name, JSON.stringify({ ticket, credential: await askAuthenticator(options) }));
+  }
+
+  /** @param {unknown} error */
+  function explain(error) {
+    if (!(error instanceof Error)) return String(error);
+    if (error.name === "InvalidStateError") return "This device has one of your passkeys already. Use another device or security key.";
+    if (error.name !== "NotAllowedError" && error.name !== "SecurityError") return error.message;
+    const certificate = location.protocol === "https:" ? " Passkeys also need a certificate that this browser trusts." : "";
+    return `No passkey has answered, so nothing was changed. Try again, with its PIN or fingerprint.${certificate}`;
+  }
+
+  /** @param {File} file */
+  async function hashOf(file) {
+    const hash = new Uint8Array(await crypto.subtle.digest("SHA-256", await file.arrayBuffer()));
+    return Array.from(hash, (byte) => byte.toString(16).padStart(2, "0")).join("");
+  }
+
+  /**
+   * Submits exactly these fields, whatever has been typed or patched into the page since.
+   * @param {string} action
+   * @param {URLSearchParams} fields
+   */
+  function post(action, fields) {
+    const copy = Object.assign(document.createElement("form"), { method: "post", action, hidden: true });
+    for (const [name, value] of fields) copy.append(Object.assign(document.createElement("input"), { type: "hidden", name, value }));
+    root.append(copy);
+    copy.submit();
+    // The fields may hold a passphrase, and the Back button would bring them back.
+    copy.replaceChildren();
+  }
+
+  /**
+   * Submits a form with backup files: its fields, a line feed, and the files.
+   * @param {string} action
+   * @param {URLSearchParams} fields
+   * @param {File[]} files
+   */
+  async function upload(action, fields, files) {
+    const body = new Blob([`${fields}\n`, ...files]);
+    const response = await fetch(action, { method: "POST", body }).catch(() => undefined);
+    if (response?.redirected) return location.assign(response.url);
+    const names = files.map((file) => file.name).join(", ");
+    throw new Error(`The upload of ${names} has failed. ${causeOf(response?.status)}`);
+  }
+
+  /**
+   * Submits a form that has files or may need a passkey.
+   * @param {HTMLFormElement} form
+   * @param {HTMLElement | null} button
+   * @param {File[]} files
+   */
+  async function submit(form, button, files) {
+    const action = button?.getAttribute("formaction") ?? form.getAttribute("action") ?? "";
+    // Browsers submit line breaks in this way, and a touch holds only for the exact text.
+    const typed = [...new FormData(form, button)].map(([name, value]) => [name, String(value).replace(/\r\n?|\n/g, "\r\n")]);
+    const fields = new URLSearchParams(typed);
+    if (files.length > 0) fields.set("sizes", files.slice(0, -1).map((file) => file.size).join());
+
+    showFailure("");
+    try {
+      if (form.dataset.passkey) await addReply(fields, "passkey", form.dataset.passkey);
+      if (document.body.hasAttribute("data-person")) {
+        for (const file of files) fields.append("sha256", await hashOf(file));
+        await addReply(fields, "touch", `/touch?${new URLSearchParams({ action })}`);
+      }
+      if (files.length > 0) await upload(action, fields, files);
+      else post(action, fields);
+    } catch (error) {
+      form.ariaBusy = null;
+      showFailure(explain(error));
+    }
+  }
+
+  /** @param {number | undefined} status The HTTP status of a failed request, if there was an answer. */
   function causeOf(status) {
     const limit = "Raise the proxy's limit (client_max_body_size in nginx), and try again.";
     if (status === undefined) return "The connection broke. Check the node, and the size limit of any proxy before it.";
@@ -251,12 +359,16 @@
   // A ceremony can take minutes. Its form shows that it is busy and cannot be submitted twice.
   document.addEventListener("submit", (event) => {
     const form = event.target;
-    if (!(form instanceof HTMLFormElement) || event.submitter?.hasAttribute("data-download")) return;
+    if (!(form instanceof HTMLFormElement)) return;
+    if (form.ariaBusy === "true") return event.preventDefault();
+    if (!event.submitter?.hasAttribute("data-download")) form.ariaBusy = "true";
+
     const chooser = form.querySelector("[data-upload]");
     const files = chooser instanceof HTMLInputElement ? [...(chooser.files ?? [])] : [];
-    if (files.length > 0 || form.ariaBusy === "true") event.preventDefault();
-    if (files.length > 0 && form.ariaBusy !== "true") void upload(form, files);
-    form.ariaBusy = "true";
+    const mayNeedTouch = document.body.hasAttribute("data-person") && form.getAttribute("method") === "post";
+    if (files.length === 0 && !mayNeedTouch && !form.dataset.passkey) return;
+    event.preventDefault();
+    void submit(form, event.submitter, files);
   });
 
   window.addEventListener("pageshow", () => {

@@ -34,5 +34,8 @@ pub fn session(app: &App, headers: &HeaderMap) -> Option<Arc<Session>> {
     // Cookies of other programs on this host need not be ASCII.
     let cookies = String::from_utf8_lossy(headers.get(COOKIE)?.as_bytes());
     let pairs = cookies.split(';').filter_map(|pair| pair.trim().split_once('='));
-    pairs.filter(|(key, _)| *key == name).find_map(|(_, token)| app.sessions.find(token))
+    let session = pairs.filter(|(key, _)| *key == name).find_map(|(_, token)| app.sessions.find(token))?;
+
+    // A login may have been completed just after its person's removal.
+    (!session.proof.is_passkey() || app.node.people().logged_in(&session.proof).is_some()).then_some(session)
 }

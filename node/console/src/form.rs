@@ -2,7 +2,7 @@
 
 use bitcoin::{Amount, Denomination};
 
-use crate::node::{CallError, CallResult};
+use crate::error::{CallError, CallResult};
 
 #[derive(Clone, Default)]
 pub struct Form(Vec<(String, String)>);

@@ -43,11 +43,14 @@ enum Refusal {
 pub async fn check(
     State(app): State<Arc<App>>,
     Extension(connection): Extension<Arc<Connection>>,
-    request: Request,
+    mut request: Request,
     next: Next,
 ) -> Response {
     let mut response = match admit(&app, connection.peer.ip(), &request) {
-        Ok(()) => next.run(request).await,
+        Ok(origin) => {
+            request.extensions_mut().insert(origin);
+            next.run(request).await
+        }
         Err(refusal) => {
             debug!(target: "http", peer = %connection.peer, ?refusal, "console request refused");
             (StatusCode::FORBIDDEN, format!("{refusal}\n")).into_response()
@@ -62,15 +65,16 @@ pub async fn check(
     response
 }
 
-fn admit(app: &App, client: IpAddr, request: &Request) -> Result<(), Refusal> {
+/// Returns the origin under which the request has reached the console.
+fn admit(app: &App, client: IpAddr, request: &Request) -> Result<Origin, Refusal> {
     if !app.node.admits(client) {
         return Err(Refusal::Address);
     }
     let own = own_origin(&app.config, request.headers()).ok_or(Refusal::Host)?;
     let is_sent = |origin: &Origin| header(request.headers(), ORIGIN) == Some(origin.to_string().as_str());
     match request.headers().get(ORIGIN) {
-        None if matches!(*request.method(), Method::GET | Method::HEAD) => Ok(()),
-        Some(_) if is_sent(&own) => Ok(()),
+        None if matches!(*request.method(), Method::GET | Method::HEAD) => Ok(own),
+        Some(_) if is_sent(&own) => Ok(own),
         _ if app.config.origins.iter().any(is_sent) => Err(Refusal::ProxiedHost),
         _ => Err(Refusal::Origin),
     }
@@ -88,9 +92,9 @@ pub fn own_origin(config: &Config, headers: &HeaderMap) -> Option<Origin> {
 /// Host names other than `localhost` are refused, because their owner could rebind them to this machine. The port is
 /// not checked, because a tunnel or a container may change it.
 fn local_origin(host: &str, bound: IpAddr, has_tls: bool) -> Option<Origin> {
-    Origin::of_host(has_tls, host).filter(|origin| match origin.host().trim_matches(['[', ']']).parse::<IpAddr>() {
-        Ok(address) => address.is_loopback() || !bound.is_loopback(),
-        Err(_) => origin.host() == "localhost",
+    Origin::of_host(has_tls, host).filter(|origin| match origin.address() {
+        Some(address) => address.is_loopback() || !bound.is_loopback(),
+        None => origin.host() == "localhost",
     })
 }
 

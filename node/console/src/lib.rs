@@ -1,20 +1,25 @@
 //! The listener of `-ui`: the web console, and JSON-RPC with subscriptions over a WebSocket.
 //!
 //! The console has no authority of its own. Everything that it shows or does is an RPC call in the name of the user who
-//! logged in, made through [`Node`], so `-rpcrole` and `-rpcwhitelist` apply to all of it.
+//! logged in, made through [`Node`], so `-rpcrole` and `-rpcwhitelist` apply to all of it. It owns only its
+//! logins and the list of [`People`].
 //!
 //! A module imports only those listed before it.
 //!
 //! | module | holds |
 //! | --- | --- |
 //! | `results` | the results of Bitcoin Core's methods |
-//! | `node`, `feed` | the interface to the node: calls and events |
-//! | `offers` | which pages and forms a role is offered |
 //! | `origin`, `tls`, `config` | the names under which the console is served, its certificate and its settings |
 //! | `connection` | a client's TCP connection |
 //! | `markup` | components that need no request: cards, tables, icons, numbers and the document's head |
+//! | `passkeys` | WebAuthn ceremonies and their open challenges |
+//! | `error` | the error of a call or a form |
 //! | `form`, `outcome` | the fields of a form, and what came of it |
 //! | `sessions` | sessions and one-time links |
+//! | `people` | the list of people, with their roles, passkeys and invitations |
+//! | `touch` | a person's confirmation of one form |
+//! | `node`, `feed` | the interface to the node: calls, with the check for a touch, and events |
+//! | `offers` | which pages and forms a role is offered |
 //! | `app` | the state that all requests share |
 //! | `guard` | the checks of every request (address, Host, Origin) and the security headers |
 //! | `cookie` | the session cookie |
@@ -24,7 +29,7 @@
 //! | `upload` | forms with a backup file |
 //! | `view` | the layout, and components that show a request or an RPC result |
 //! | `waiting` | signing calls that outlast their form |
-//! | `login` | logging in and out |
+//! | `login`, `passkey_login` | logging in and out, and enrolment |
 //! | `subscriptions`, `socket` | `/ws` |
 //! | `pages` | the routes, one module for each part of the console |
 //! | `server` | the listener |
@@ -34,6 +39,7 @@ mod app;
 mod config;
 mod connection;
 mod cookie;
+mod error;
 mod feed;
 mod form;
 mod guard;
@@ -45,6 +51,9 @@ mod origin;
 mod outcome;
 mod page;
 mod pages;
+mod passkey_login;
+mod passkeys;
+mod people;
 mod quorum;
 mod results;
 mod server;
@@ -53,6 +62,7 @@ mod socket;
 mod standalone;
 mod subscriptions;
 mod tls;
+mod touch;
 mod upload;
 mod view;
 mod waiting;
@@ -61,6 +71,7 @@ pub use config::Config;
 pub use feed::Feed;
 pub use node::{CallError, ErrorKind, Node};
 pub use origin::{Origin, OriginError};
+pub use people::People;
 pub use server::{Console, Links, StartError};
 pub use tls::{Tls, TlsError};
 

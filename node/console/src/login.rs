@@ -15,7 +15,9 @@ use crate::app::App;
 use crate::connection::Connection;
 use crate::form::Form;
 use crate::guard::header;
+use crate::origin::Origin;
 use crate::page::Page;
+use crate::sessions::{Proof, Session};
 use crate::{cookie, standalone};
 
 /// The pause before a wrong password is answered, as on the RPC port.
@@ -33,36 +35,51 @@ pub async fn verify(app: &App, connection: &Connection, user: &str, password: &s
     valid
 }
 
-pub async fn show(State(app): State<Arc<App>>, headers: HeaderMap) -> Response {
+pub async fn show(State(app): State<Arc<App>>, Extension(origin): Extension<Origin>, headers: HeaderMap) -> Response {
     match cookie::session(&app, &headers) {
         Some(_) => Redirect::to("/").into_response(),
-        None => standalone::login(&app, None),
+        None => standalone::login(&app, &origin, None),
     }
 }
 
 pub async fn by_password(
     State(app): State<Arc<App>>,
     Extension(connection): Extension<Arc<Connection>>,
+    Extension(origin): Extension<Origin>,
     headers: HeaderMap,
     body: Bytes,
 ) -> Response {
     let form = Form::parse(&body);
     if !verify(&app, &connection, form.get("user"), form.verbatim("password")).await {
-        return standalone::login(&app, Some("The user or the password is wrong."));
+        return standalone::login(&app, &origin, Some("The user or the password is wrong."));
     }
-    let session = app.sessions.open(form.get("user"));
-    let came_from = header(&headers, REFERER).and_then(|url| url.parse::<Uri>().ok());
-    let next = if came_from.is_some_and(|url| url.path() == APPROVALS) { APPROVALS } else { "/" };
-    ([(SET_COOKIE, cookie::set(&app, &headers, &session.token))], Redirect::to(next)).into_response()
+    let session = app.sessions.open(form.get("user"), Proof::Password);
+    app.node.log_access(&session.user, "login", &format!("with a password, from {}", connection.peer.ip())).await;
+    enter(&app, &headers, &session)
 }
 
-pub async fn by_link(State(app): State<Arc<App>>, Path(token): Path<String>, headers: HeaderMap) -> Response {
+/// Answers a login's form with the cookie and the first page.
+pub fn enter(app: &App, headers: &HeaderMap, session: &Session) -> Response {
+    let came_from = header(headers, REFERER).and_then(|url| url.parse::<Uri>().ok());
+    let next = if came_from.is_some_and(|url| url.path() == APPROVALS) { APPROVALS } else { "/" };
+    ([(SET_COOKIE, cookie::set(app, headers, &session.token))], Redirect::to(next)).into_response()
+}
+
+pub async fn by_link(
+    State(app): State<Arc<App>>,
+    Extension(origin): Extension<Origin>,
+    Path(token): Path<String>,
+    headers: HeaderMap,
+) -> Response {
     let Some(session) = app.sessions.redeem_link(&token) else {
         return standalone::login(
             &app,
+            &origin,
             Some("This link has been used or has expired. Run the command again for a new one."),
         );
     };
+    app.node.log_access(&session.user, "login", "with a link").await;
+
     // A redirect would lose the SameSite cookie if the link was clicked on another site, such as a web terminal.
     let headers = [(SET_COOKIE, cookie::set(&app, &headers, &session.token)), (REFRESH, "0; url=/".to_owned())];
     (headers, standalone::page(&app, "Logged in", html! { h1 { "Logged in" } a href="/" { "Continue" } }))

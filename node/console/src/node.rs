@@ -5,10 +5,17 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use keyless_api::approvals::{PaymentRequest, Request};
+use keyless_api::people::{Guard, Rights, Role};
 use keyless_api::quorum::QuorumInfo;
 use serde::Deserialize as _;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+
+pub use crate::error::{CallError, ErrorKind};
+pub(crate) use crate::error::{CallResult, unreadable};
+use crate::people::People;
+use crate::sessions::Proof;
+use crate::touch::Touch;
 
 /// The node's RPC server, as the console uses it.
 #[async_trait]
@@ -33,6 +40,25 @@ pub trait Node: Send + Sync + 'static {
     /// Calls a method, and refuses if the user may not. The parameters and the result are JSON text.
     async fn call(&self, user: &str, wallet: Option<&str>, method: &str, params: &str) -> Result<String, CallError>;
 
+    fn people(&self) -> &People;
+
+    /// What a method's declaration demands of a browser's login.
+    fn guard(&self, method: &str) -> Guard;
+
+    fn person_may_call(&self, person: &Rights, method: &str) -> bool;
+
+    /// [`Self::call`] for a person.
+    async fn call_as_person(
+        &self,
+        person: &Rights,
+        wallet: Option<&str>,
+        method: &str,
+        params: &str,
+    ) -> Result<String, CallError>;
+
+    /// Adds a login or a change of passkeys to the audit logs, if the node has people.
+    async fn log_access(&self, user: &str, outcome: &'static str, detail: &str);
+
     /// The fingerprint of a peer ID, or `None` if the text is not a peer ID.
     fn fingerprint(&self, peer_id: &str) -> Option<String>;
 
@@ -47,63 +73,22 @@ pub trait Node: Send + Sync + 'static {
     }
 }
 
-/// A failed call, with its RPC error code.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{message}")]
-pub struct CallError {
-    pub code: i32,
-    pub message: String,
-    pub kind: ErrorKind,
-    /// The `data` of the error, if it is Keyless's own.
-    pub data: Option<Box<Value>>,
+/// How a request has reached the console.
+#[derive(Clone)]
+pub(crate) enum Channel {
+    /// A WebSocket with RPC credentials.
+    Program,
+    /// A login's page or WebSocket.
+    Browser(Proof),
+    /// A login's form.
+    Form(Proof, Option<Touch>),
 }
 
-/// The errors that a page explains in its own words.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ErrorKind {
-    /// The call has only ended because its request goes on in the background.
-    AwaitingApproval,
-    FingerprintMismatch,
-    PassphraseNeeded,
-    NoFeeEstimate,
-    BumpTooSmall,
-    HasDescendants,
-    Other,
-}
-
-impl CallError {
-    pub(crate) const INVALID_INPUT: i32 = -8;
-    pub(crate) const NOT_FOUND: i32 = -5;
-    pub(crate) const LOCKED: i32 = -13;
-    pub(crate) const NO_WALLET: i32 = -18;
-    pub(crate) const WARMING_UP: i32 = -28;
-    pub(crate) const UNKNOWN_METHOD: i32 = -32601;
-    const INTERNAL: i32 = -32603;
-    /// `-rpcrole` or `-rpcwhitelist` forbids the call. Over HTTP this is status 403.
-    pub const FORBIDDEN: i32 = -32001;
-
-    pub(crate) fn new(code: i32, message: impl Into<String>) -> Self {
-        Self { code, message: message.into(), kind: ErrorKind::Other, data: None }
-    }
-
-    pub fn forbidden(user: &str, method: &str) -> Self {
-        let message = format!("-rpcwhitelist does not allow the user {user} to call {method}.");
-        Self { data: Some(Box::new(json!({"reason": "forbidden"}))), ..Self::new(Self::FORBIDDEN, message) }
-    }
-
-    pub(crate) fn invalid(message: impl Into<String>) -> Self {
-        Self::new(Self::INVALID_INPUT, message)
-    }
-
-    pub(crate) fn internal(message: impl Into<String>) -> Self {
-        Self::new(Self::INTERNAL, message)
-    }
-}
-
-pub(crate) type CallResult<T> = Result<T, CallError>;
-
-pub(crate) fn unreadable(error: serde_json::Error) -> CallError {
-    CallError::internal(format!("The console cannot read the node's answer: {error}. Please report this."))
+enum Caller {
+    RpcUser,
+    Person(Rights),
+    /// The login's person or passkey has been removed.
+    Nobody,
 }
 
 /// Makes calls as one user, for one wallet or none.
@@ -111,6 +96,7 @@ pub(crate) fn unreadable(error: serde_json::Error) -> CallError {
 pub(crate) struct Client {
     pub node: Arc<dyn Node>,
     pub user: String,
+    pub channel: Channel,
     pub wallet: Option<String>,
 }
 
@@ -119,17 +105,78 @@ impl Client {
         Self { wallet: wallet.map(str::to_owned), ..self.clone() }
     }
 
+    fn passkey(&self) -> Option<&Proof> {
+        match &self.channel {
+            Channel::Program => None,
+            Channel::Browser(proof) | Channel::Form(proof, _) => proof.is_passkey().then_some(proof),
+        }
+    }
+
+    pub fn is_person(&self) -> bool {
+        self.passkey().is_some()
+    }
+
+    /// Looked up for each call, so that a change of the list applies at once.
+    fn caller(&self) -> Caller {
+        let Some(proof) = self.passkey() else { return Caller::RpcUser };
+        let person = self.node.people().logged_in(proof);
+        person.map_or(Caller::Nobody, |person| Caller::Person(Rights { name: person.name, roles: person.roles }))
+    }
+
     pub fn may_call(&self, method: &str) -> bool {
-        self.node.may_call(&self.user, method)
+        match self.caller() {
+            Caller::RpcUser => self.node.may_call(&self.user, method),
+            Caller::Person(person) => self.node.person_may_call(&person, method),
+            Caller::Nobody => false,
+        }
+    }
+
+    /// The caller's roles as text, unless they allow everything.
+    pub fn limiting_roles(&self) -> Option<String> {
+        match self.caller() {
+            Caller::RpcUser => self.node.limiting_roles(&self.user),
+            Caller::Person(Rights { roles, .. }) => {
+                (!Role::Administrator.is_within(&roles)).then(|| Role::describe(&roles))
+            }
+            Caller::Nobody => Some("a removed person".to_owned()),
+        }
+    }
+
+    /// Decides what a login's cookie alone is not enough for. Every call passes through here.
+    pub fn check(&self, guard: Guard) -> CallResult<()> {
+        let refusal = match (guard, &self.channel) {
+            (Guard::Open, _) | (_, Channel::Program) => return Ok(()),
+            (Guard::MakesLogin, _) => "A browser's login cannot make another login. Run keyless-cli -ui.",
+            (_, Channel::Form(_, Some(_))) => return Ok(()),
+            _ if self.is_person() => {
+                "This needs a touch of your passkey. Allow JavaScript, reload the page and try again."
+            }
+            (Guard::Touch, _) => return Ok(()),
+            (Guard::GrantsAccess, Channel::Form(proof, _)) if proof.is_recent_link() => return Ok(()),
+            // The list lets any other user only narrow roles.
+            (Guard::GrantsAccess, _) if !self.node.people().is_machine(&self.user) => return Ok(()),
+            (Guard::GrantsAccess, _) => {
+                "In a browser, the machine's user invites people and sets roles only on the People page, within 15 minutes \
+                 of opening a login link. Run keyless-cli -ui for a new link."
+            }
+        };
+        Err(CallError::refused(refusal))
     }
 
     pub async fn call_raw(&self, method: &str, params: &str) -> CallResult<String> {
-        self.node.call(&self.user, self.wallet.as_deref(), method, params).await
+        self.check(self.node.guard(method))?;
+        match self.caller() {
+            Caller::RpcUser => self.node.call(&self.user, self.wallet.as_deref(), method, params).await,
+            Caller::Person(person) => self.node.call_as_person(&person, self.wallet.as_deref(), method, params).await,
+            Caller::Nobody => {
+                Err(CallError::refused("This login has ended, because its person or passkey was removed."))
+            }
+        }
     }
 
     pub async fn call<T: DeserializeOwned>(&self, method: &str, params: Value) -> CallResult<T> {
         match self.call_raw(method, &params.to_string()).await {
-            Err(error) if error.code == CallError::FORBIDDEN => Err(self.refusal(&error)),
+            Err(error) if error.code == CallError::FORBIDDEN && !self.may_call(method) => Err(self.refusal(&error)),
             result => serde_json::from_str(&result?).map_err(unreadable),
         }
     }

@@ -1,11 +1,15 @@
 //! Which pages and forms a user is offered. The rest is hidden and refused, before the RPC server would refuse
 //! its calls.
 
+use keyless_api::people::Guard;
+
+use crate::form::Form;
 use crate::node::{CallError, Client};
 
 /// Pages that are of no use without a method.
 const PAGES: &[(&str, &str)] = &[
     ("/faucet", "faucet"),
+    ("/people", "listpeople"),
     ("/policy/limits", "setsigningpolicy"),
     ("/policy/rule", "setsigningpolicy"),
     ("/psbt", "walletprocesspsbt"),
@@ -53,29 +57,59 @@ const FORMS: &[(&str, &str)] = &[
     ("/wallet/transaction", "sendpsbt"),
 ];
 
+/// What every person is offered, to confirm forms and to keep their own passkeys.
+const FOR_PEOPLE: &[&str] =
+    &["/people", "/people/passkeys/add", "/people/passkeys/begin", "/people/passkeys/remove", "/touch"];
+
+fn path_of(url: &str) -> &str {
+    url.split_once('?').map_or(url, |(path, _)| path)
+}
+
 fn needed(table: &[(&str, &'static str)], url: &str) -> Option<&'static str> {
-    table.iter().find(|(path, _)| url.split('?').next() == Some(*path)).map(|(_, method)| *method)
+    table.iter().find(|(path, _)| path_of(url) == *path).map(|(_, method)| *method)
 }
 
 impl Client {
     /// Whether no role limits the user. A whitelist still may.
     pub fn is_administrator(&self) -> bool {
-        self.node.limiting_roles(&self.user).is_none()
+        self.limiting_roles().is_none()
     }
 
     /// The refusal of a page or form that is not offered.
     pub fn beyond_role(&self) -> CallError {
-        let (user, roles) = (&self.user, self.node.limiting_roles(&self.user).unwrap_or_default());
+        let (user, roles) = (&self.user, self.limiting_roles().unwrap_or_default());
         let message = format!("As {roles}, the user {user} may not do this. Ask the node's administrator.");
         CallError::new(CallError::FORBIDDEN, message)
     }
 
+    fn is_personal(&self, url: &str) -> bool {
+        self.is_person() && FOR_PEOPLE.contains(&path_of(url))
+    }
+
+    /// Whether a person is prompted for a touch. A mistake here opens nothing, because [`Self::check`] guards the calls.
+    pub fn prompts_for_touch(&self, url: &str, form: &Form) -> bool {
+        // The exceptions are offered for one method, and call another.
+        let method = match path_of(url) {
+            "/logout" | "/psbt" | "/psbt/download" | "/send/download" | "/send/list" | "/send/psbt" => return false,
+            "/members/suspend" => Some("suspendcosigner"),
+            "/send/confirm" => Some("sendpsbt"),
+            "/wallet/transaction" if form.get("action") == "bump" => Some("psbtbumpfee"),
+            path => needed(FORMS, path),
+        };
+        method.is_none_or(|method| self.node.guard(method) != Guard::Open)
+    }
+
     pub fn is_offered_page(&self, url: &str) -> bool {
-        self.is_administrator() || needed(PAGES, url).is_none_or(|method| self.may_call(method))
+        self.is_administrator()
+            || self.is_personal(url)
+            || needed(PAGES, url).is_none_or(|method| self.may_call(method))
     }
 
     /// A form that is not listed is for administrators.
     pub fn is_offered_form(&self, url: &str) -> bool {
-        self.is_administrator() || url == "/logout" || needed(FORMS, url).is_some_and(|method| self.may_call(method))
+        self.is_administrator()
+            || url == "/logout"
+            || self.is_personal(url)
+            || needed(FORMS, url).is_some_and(|method| self.may_call(method))
     }
 }

@@ -1,10 +1,12 @@
 //! The names under which the console is served: `-uiorigin`.
 
 use std::fmt;
+use std::net::IpAddr;
 use std::str::FromStr;
 
 use axum::http::Uri;
 use axum::http::uri::Authority;
+use keyless_api::people::PeopleError;
 
 /// A scheme, a host and a port (RFC 6454).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,6 +51,26 @@ impl Origin {
 
     pub(crate) fn port(&self) -> u16 {
         self.port
+    }
+
+    pub(crate) fn address(&self) -> Option<IpAddr> {
+        self.host.trim_matches(['[', ']']).parse().ok()
+    }
+
+    /// Whether the name means the browser's own machine.
+    pub(crate) fn is_localhost(&self) -> bool {
+        self.host == "localhost" || self.host.ends_with(".localhost")
+    }
+
+    /// The same origin with the name `localhost`, if that leads to its address.
+    pub(crate) fn as_localhost(&self) -> Option<Self> {
+        matches!(self.host(), "127.0.0.1" | "[::1]").then(|| Self { host: "localhost".to_owned(), ..self.clone() })
+    }
+
+    /// WebAuthn needs a secure context, and a host name.
+    pub(crate) fn check_passkeys(&self) -> Result<(), PeopleError> {
+        let is_usable = self.is_localhost() || (self.is_https && self.address().is_none());
+        if is_usable { Ok(()) } else { Err(PeopleError::UnusableOrigin(self.to_string())) }
     }
 
     /// Whether a browser at this origin sends this `Host` header.

@@ -17,9 +17,11 @@ use serde::Deserialize;
 use crate::app::App;
 use crate::form::Form;
 use crate::markup::Tone;
-use crate::node::{CallError, CallResult, Client, ErrorKind};
+use crate::node::{CallError, CallResult, Channel, Client, ErrorKind};
+use crate::origin::Origin;
 use crate::outcome::Outcome;
 use crate::sessions::{Session, same_token};
+use crate::touch::Submission;
 use crate::{cookie, standalone};
 
 const MAX_FORM_BYTES: usize = 1 << 20;
@@ -30,6 +32,7 @@ pub struct Page {
     /// Calls as the session's user, for the wallet in the URL or else the [`default_wallet`].
     pub rpc: Client,
     pub wallets: Vec<String>,
+    pub origin: Origin,
     pub path: String,
     pub query: Form,
     pub form: Form,
@@ -44,10 +47,13 @@ impl FromRequest<Arc<App>> for Page {
 
     async fn from_request(request: Request, app: &Arc<App>) -> Result<Self, Response> {
         let (head, body) = request.into_parts();
-        let session = cookie::session(app, &head.headers).ok_or_else(|| standalone::login(app, None))?;
+        let origin: Origin = head.extensions.get().cloned().ok_or_else(|| StatusCode::FORBIDDEN.into_response())?;
+        let session = cookie::session(app, &head.headers).ok_or_else(|| standalone::login(app, &origin, None))?;
+
+        let mut channel = Channel::Browser(session.proof.clone());
         let mut form = Form::default();
         if head.method == Method::POST {
-            let refuse = |status, text| (status, standalone::refusal(app, text)).into_response();
+            let refuse = |status, text: &str| (status, standalone::refusal(app, text)).into_response();
             let body = axum::body::to_bytes(body, MAX_FORM_BYTES).await;
             let body = body.map_err(|_| {
                 refuse(StatusCode::PAYLOAD_TOO_LARGE, "The form is larger than 1 MiB. Split the file into parts.")
@@ -63,7 +69,17 @@ impl FromRequest<Arc<App>> for Page {
                     "The form belongs to another login. Reload it and try again.",
                 ));
             }
+
+            let action = head.uri.path_and_query().map_or("", |action| action.as_str());
+            let touch =
+                Submission { session: &session, origin: &origin, action, form: &form }.verify(app.node.people());
+            let touch = touch.map_err(|error| {
+                tracing::warn!("The web console refused a form of {}: {error}", session.user);
+                refuse(StatusCode::FORBIDDEN, &format!("Nothing was changed. {error}"))
+            })?;
+            channel = Channel::Form(session.proof.clone(), touch);
         }
+
         if percent_encoding::percent_decode_str(head.uri.query().unwrap_or_default()).decode_utf8().is_err() {
             return Err(
                 (StatusCode::BAD_REQUEST, standalone::refusal(app, "The URL is not UTF-8 text.")).into_response()
@@ -71,7 +87,7 @@ impl FromRequest<Arc<App>> for Page {
         }
         let query = Form::parse(head.uri.query().unwrap_or_default().as_bytes());
         let outcome = query.number("outcome").ok().and_then(|id| session.outcome(id)).unwrap_or_default();
-        let rpc = Client { node: app.node.clone(), user: session.user.clone(), wallet: None };
+        let rpc = Client { node: app.node.clone(), user: session.user.clone(), channel, wallet: None };
         if head.method == Method::POST && !rpc.is_offered_form(head.uri.path()) {
             return Err((StatusCode::FORBIDDEN, standalone::refusal(app, &rpc.beyond_role().message)).into_response());
         }
@@ -85,6 +101,7 @@ impl FromRequest<Arc<App>> for Page {
             session,
             rpc,
             wallets,
+            origin,
             path: head.uri.path().to_owned(),
             query,
             form,

@@ -13,6 +13,8 @@ mod freeze;
 mod fresh_key;
 mod members;
 mod overview;
+mod own_passkeys;
+mod people;
 mod policy;
 mod proof;
 mod psbt;
@@ -37,7 +39,7 @@ use crate::app::App;
 use crate::node::CallError;
 use crate::page::Page;
 use crate::view::layout;
-use crate::{guard, login, socket};
+use crate::{guard, login, passkey_login, socket};
 
 pub fn router(app: Arc<App>) -> Router {
     let mut router = Router::new()
@@ -46,6 +48,12 @@ pub fn router(app: Arc<App>) -> Router {
         .route("/assets/icon.svg", asset("image/svg+xml", include_str!("../assets/icon.svg")))
         .route("/login", get(login::show).post(login::by_password))
         .route("/login/{token}", get(login::by_link))
+        .route("/login/passkey", post(passkey_login::finish))
+        .route("/login/passkey/begin", post(passkey_login::begin))
+        .route("/login/invitation/{token}", get(passkey_login::show_invitation))
+        .route("/login/enrol", post(passkey_login::finish_enrolment))
+        .route("/login/enrol/begin", post(passkey_login::begin_enrolment))
+        .route("/touch", post(own_passkeys::begin_touch))
         .route("/logout", post(login::log_out))
         .route("/ws", get(socket::upgrade))
         .route("/ws/wallet/{name}", get(socket::upgrade))
@@ -104,6 +112,13 @@ pub fn router(app: Arc<App>) -> Router {
         .route("/members/refresh", post(members::refresh))
         .route("/members/reshare", post(members::reshare))
         .route("/members/repair", post(members::repair))
+        .route("/people", get(people::show))
+        .route("/people/invite", post(people::invite))
+        .route("/people/roles", post(people::set_roles))
+        .route("/people/remove", post(people::remove))
+        .route("/people/passkeys/begin", post(own_passkeys::begin_adding))
+        .route("/people/passkeys/add", post(own_passkeys::add))
+        .route("/people/passkeys/remove", post(own_passkeys::remove))
         .route("/share", get(share::show))
         .route("/share/backup", post(share::download))
         .route("/share/encrypt", post(share::encrypt))

@@ -18,6 +18,8 @@ use tracing::{debug, info};
 use crate::app::App;
 use crate::config::Config;
 use crate::connection::Connection;
+use crate::passkeys::Challenges;
+use crate::people::Entrance;
 use crate::sessions::Sessions;
 use crate::upload::PrivateFile;
 use crate::{Feed, Node, Origin, Tls, pages, socket};
@@ -58,9 +60,19 @@ impl Console {
         let tls = config.tls.clone();
         let local = format!("{}://{address}", if tls.is_some() { "https" } else { "http" });
         let base = config.origins.first().map_or_else(|| local.clone(), Origin::to_string);
-        let links = Links { base, sessions: Arc::default() };
+        let links = Links { base, sessions: node.people().sessions.clone() };
+        if let Ok(local) = local.parse() {
+            node.people().entrance.get_or_init(|| entrance(&config, local));
+        }
         let methods = socket::methods(&node.methods(), feed)?;
-        let app = App { config, node, sessions: links.sessions.clone(), methods, stop: stop.clone() };
+        let app = App {
+            config,
+            node,
+            sessions: links.sessions.clone(),
+            challenges: Challenges::default(),
+            methods,
+            stop: stop.clone(),
+        };
         let acceptor = tokio::spawn(accept(listener, tls, pages::router(Arc::new(app)), stop));
         info!(target: "http", "Web console at {local}/; keyless-cli -ui prints a login link");
         Ok(Self { address, links, handle, acceptor })
@@ -97,6 +109,25 @@ impl Links {
     pub fn create(&self, user: &str) -> String {
         format!("{}/login/{}", self.base, self.sessions.issue_link(user))
     }
+}
+
+/// Invitations lead to the first `-uiorigin` at which passkeys work, or else to the listener.
+fn entrance(config: &Config, local: Origin) -> Entrance {
+    if let Some(origin) = config.origins.iter().find(|origin| origin.check_passkeys().is_ok()) {
+        return Entrance { origin: origin.clone(), warnings: Vec::new() };
+    }
+
+    let unusable = config.origins.iter().filter_map(|origin| origin.check_passkeys().err());
+    let mut warnings = Vec::from_iter(unusable.map(|error| error.to_string()));
+    if config.bind.port() == 0 {
+        warnings.push(format!(
+            "A passkey works only on the port where it was made, and this console gets a new one at each start. To keep \
+             it, add uibind={}:{} to the configuration.",
+            local.host(),
+            local.port()
+        ));
+    }
+    Entrance { origin: local.as_localhost().unwrap_or(local), warnings }
 }
 
 fn reachable(mut address: SocketAddr) -> SocketAddr {

@@ -10,8 +10,10 @@ use rand::RngCore as _;
 use subtle::ConstantTimeEq as _;
 use tokio::sync::watch;
 use tokio::time::Instant;
+use webauthn_rs::prelude::Uuid;
 
 use crate::outcome::Outcome;
+use crate::passkeys::Challenges;
 
 const SESSION_LIFETIME: Duration = Duration::from_secs(12 * 3600);
 const LINK_LIFETIME: Duration = Duration::from_secs(5 * 60);
@@ -19,6 +21,9 @@ const LINK_LIFETIME: Duration = Duration::from_secs(5 * 60);
 const MAX_PER_USER: usize = 32;
 /// How many form outcomes a session keeps.
 const MAX_OUTCOMES: usize = 32;
+
+/// How long a login by link counts as presence at the node's machine.
+const PRESENCE: Duration = Duration::from_secs(15 * 60);
 
 /// 256 random bits in hex.
 pub fn random_token() -> String {
@@ -31,8 +36,29 @@ pub fn same_token(left: &str, right: &str) -> bool {
     left.as_bytes().ct_eq(right.as_bytes()).into()
 }
 
+/// How a login was made. A passkey's user is a person, and any other is an RPC user.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Proof {
+    Password,
+    Link { used: Instant },
+    Passkey { person: Uuid, key_id: String },
+}
+
+impl Proof {
+    pub fn is_passkey(&self) -> bool {
+        matches!(self, Self::Passkey { .. })
+    }
+
+    pub fn is_recent_link(&self) -> bool {
+        matches!(self, Self::Link { used } if used.elapsed() < PRESENCE)
+    }
+}
+
 pub struct Session {
     pub user: String,
+    pub proof: Proof,
+    /// For this login's forms, so that no other login can answer them.
+    pub challenges: Challenges<8>,
     /// The cookie's value.
     pub token: String,
     /// Every form carries this.
@@ -88,9 +114,11 @@ pub struct Sessions {
 }
 
 impl Sessions {
-    pub fn open(&self, user: &str) -> Arc<Session> {
+    pub fn open(&self, user: &str, proof: Proof) -> Arc<Session> {
         let session = Arc::new(Session {
             user: user.to_owned(),
+            proof,
+            challenges: Challenges::default(),
             token: random_token(),
             csrf: random_token(),
             expires: Instant::now() + SESSION_LIFETIME,
@@ -110,6 +138,10 @@ impl Sessions {
         self.sessions.lock().iter().find(|session| same_token(&session.token, token) && session.is_open()).cloned()
     }
 
+    pub fn close_if(&self, has_ended: impl Fn(&Proof) -> bool) {
+        self.sessions.lock().iter().filter(|session| has_ended(&session.proof)).for_each(|session| session.close());
+    }
+
     pub fn issue_link(&self, user: &str) -> String {
         let (mut links, token) = (self.links.lock(), random_token());
         make_room(&mut links, |link| link.user == user);
@@ -122,7 +154,7 @@ impl Sessions {
         let mut links = self.links.lock();
         let position = links.iter().position(|link| same_token(&link.token, token))?;
         let link = links.remove(position);
-        (Instant::now() < link.expires).then(|| self.open(&link.user))
+        (Instant::now() < link.expires).then(|| self.open(&link.user, Proof::Link { used: Instant::now() }))
     }
 }
 
@@ -139,7 +171,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn links_and_sessions_expire() {
         let sessions = Sessions::default();
-        let (link, session) = (sessions.issue_link("u"), sessions.open("u"));
+        let (link, session) = (sessions.issue_link("u"), sessions.open("u", Proof::Password));
         tokio::time::advance(LINK_LIFETIME).await;
         assert!(sessions.redeem_link(&link).is_none());
         assert!(sessions.find(&session.token).is_some());
@@ -147,12 +179,21 @@ mod tests {
         assert!(sessions.find(&session.token).is_none());
     }
 
+    #[tokio::test(start_paused = true)]
+    async fn a_link_shows_presence_at_the_machine_only_briefly() {
+        let sessions = Sessions::default();
+        let session = sessions.redeem_link(&sessions.issue_link("u")).unwrap();
+        assert!(session.proof.is_recent_link() && !Proof::Password.is_recent_link());
+        tokio::time::advance(PRESENCE).await;
+        assert!(!session.proof.is_recent_link());
+    }
+
     #[tokio::test]
     async fn many_logins_displace_only_the_same_user() {
         let sessions = Sessions::default();
-        let (other, first) = (sessions.open("other"), sessions.open("u"));
+        let (other, first) = (sessions.open("other", Proof::Password), sessions.open("u", Proof::Password));
         for _ in 0..MAX_PER_USER {
-            sessions.open("u");
+            sessions.open("u", Proof::Password);
         }
         assert!(sessions.find(&first.token).is_none() && sessions.find(&other.token).is_some());
     }

@@ -21,7 +21,7 @@ use tokio::sync::watch;
 use crate::app::App;
 use crate::connection::Connection;
 use crate::guard::header;
-use crate::node::{CallError, CallResult, Client};
+use crate::node::{CallError, CallResult, Channel, Client};
 use crate::sessions::Session;
 use crate::{Feed, cookie, login, subscriptions};
 
@@ -55,6 +55,9 @@ struct Open(watch::Receiver<()>);
 
 async fn forward(method: &str, params: Params<'static>, extensions: Extensions) -> CallResult<Box<RawValue>> {
     let client = extensions.get::<Client>().ok_or_else(|| CallError::internal("The call has no user"))?;
+    if client.is_person() {
+        return Err(CallError::refused("A person's login has only subscriptions here. Programs use RPC credentials."));
+    }
     let mut open = extensions.get::<Open>().ok_or_else(|| CallError::internal("The call has no connection"))?.clone();
     // Dropping the call tells the node that its result is undelivered, so that a retry joins a payment.
     let result = tokio::select! {
@@ -78,7 +81,13 @@ pub async fn upgrade(
     if !ws::is_upgrade_request(&request) {
         return (StatusCode::BAD_REQUEST, "This path takes only WebSocket connections.\n").into_response();
     }
-    request.extensions_mut().insert(Client { node: app.node.clone(), user, wallet: wallet.map(|Path(name)| name) });
+    let channel = session.as_ref().map_or(Channel::Program, |session| Channel::Browser(session.proof.clone()));
+    request.extensions_mut().insert(Client {
+        node: app.node.clone(),
+        user,
+        channel,
+        wallet: wallet.map(|Path(name)| name),
+    });
     let (is_open, open) = watch::channel(());
     request.extensions_mut().insert(Open(open));
     // The listener limits the number of connections.

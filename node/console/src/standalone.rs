@@ -1,15 +1,23 @@
-//! Pages without navigation, which reveal nothing about the node but its network.
+//! Pages without navigation, which reveal nothing about the node but its network and whether it has people.
 
 use axum::http::StatusCode;
 use axum::response::{Html, IntoResponse as _, Response};
+use keyless_api::people::Directory as _;
 use maud::{Markup, html};
 
 use crate::app::App;
 use crate::markup::document::{brand, document};
 use crate::markup::{Tone, banner};
+use crate::origin::Origin;
 
 pub fn page(app: &App, title: &str, content: Markup) -> Html<String> {
-    document(title, html! { body.standalone { main { (brand(app.config.network)) div.card { (content) } } } })
+    let body = html! {
+        body.standalone {
+            p #failure role="alert" hidden {}
+            main { (brand(app.config.network)) div.card { (content) } }
+        }
+    };
+    document(title, body)
 }
 
 pub fn refusal(app: &App, reason: &str) -> Html<String> {
@@ -17,10 +25,46 @@ pub fn refusal(app: &App, reason: &str) -> Html<String> {
 }
 
 /// The answer to a request without a session.
-pub fn login(app: &App, problem: Option<&str>) -> Response {
+pub fn login(app: &App, origin: &Origin, problem: Option<&str>) -> Response {
     let content = html! {
         h1 { "Log in" }
         @if let Some(problem) = problem { (banner(Tone::Bad, html! { (problem) })) }
+        @match app.node.people().list() {
+            Err(damaged) => { (banner(Tone::Bad, html! { (damaged) })) (other_logins(app)) }
+            Ok(list) if list.people.is_empty() => (other_logins(app)),
+            Ok(_) => {
+                @let obstacle = passkey_obstacle(origin, "/login");
+                @if let Some(obstacle) = &obstacle { (obstacle) } @else { (passkey_login()) }
+                details.others open[obstacle.is_some() || problem.is_some()] {
+                    summary.muted { "Other ways to log in" }
+                    div.stack { (other_logins(app)) }
+                }
+            }
+        }
+    };
+    (StatusCode::UNAUTHORIZED, page(app, "Log in", content)).into_response()
+}
+
+/// Says why passkeys cannot work at this origin, if they cannot, and where `path` may.
+pub fn passkey_obstacle(origin: &Origin, path: &str) -> Option<Markup> {
+    let error = origin.check_passkeys().err()?;
+    Some(html! {
+        (banner(Tone::Warn, html! { (error) }))
+        @if let Some(local) = origin.as_localhost() { a.button href={ (local) (path) } { "Continue on localhost" } }
+    })
+}
+
+fn passkey_login() -> Markup {
+    html! {
+        form.stack method="post" action="/login/passkey" data-passkey="/login/passkey/begin" {
+            label { "Your name" input name="person" autocomplete="username" autocapitalize="none" required autofocus; }
+            button.primary { "Use my passkey" }
+        }
+    }
+}
+
+fn other_logins(app: &App) -> Markup {
+    html! {
         p.muted { "On the node's machine, this command prints a link that logs you in:" }
         pre.command { "keyless-cli -chain=" (app.config.network.to_core_arg()) " -ui" }
         p.divider { "or use your RPC credentials" }
@@ -29,6 +73,5 @@ pub fn login(app: &App, problem: Option<&str>) -> Response {
             label { "Password" input name="password" type="password" autocomplete="current-password" required; }
             button.primary { "Log in" }
         }
-    };
-    (StatusCode::UNAUTHORIZED, page(app, "Log in", content)).into_response()
+    }
 }

@@ -10,13 +10,14 @@ mod signing;
 
 use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bitcoin::hashes::Hash as _;
 use bitcoin::{BlockHash, Network, Txid};
+use keyless_api::people::{Guard, Rights, RpcUsers};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use soketto::handshake::client::Header;
@@ -26,7 +27,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio_util::compat::{Compat, TokioAsyncReadCompatExt as _};
 
-use crate::{CallError, Config, Console, Feed, Node};
+use crate::{CallError, Config, Console, Feed, Node, People};
 
 const DEADLINE: Duration = Duration::from_secs(60);
 /// Markup that would leave an attribute and run, followed by a right-to-left override.
@@ -55,6 +56,7 @@ struct ScriptedNode {
     quorums: Mutex<Value>,
     /// Gives `reader` a role, which may not restore wallets.
     has_roles: AtomicBool,
+    people: OnceLock<People>,
 }
 
 #[async_trait]
@@ -141,6 +143,31 @@ impl Node for ScriptedNode {
         Ok(result.to_string())
     }
 
+    /// Empty: `tests/tests/quorum/people.rs` tests people on real nodes.
+    fn people(&self) -> &People {
+        self.people.get().unwrap()
+    }
+
+    fn guard(&self, _: &str) -> Guard {
+        Guard::Touch
+    }
+
+    fn person_may_call(&self, _: &Rights, _: &str) -> bool {
+        false
+    }
+
+    async fn call_as_person(
+        &self,
+        person: &Rights,
+        _: Option<&str>,
+        method: &str,
+        _: &str,
+    ) -> Result<String, CallError> {
+        Err(CallError::forbidden(&person.name, method))
+    }
+
+    async fn log_access(&self, _: &str, _: &'static str, _: &str) {}
+
     fn fingerprint(&self, _: &str) -> Option<String> {
         None
     }
@@ -200,6 +227,7 @@ impl Fixture {
 
     async fn start_in(network: Network, data_dir: TempDir) -> Self {
         let (node, feed) = (Arc::<ScriptedNode>::default(), Arc::<Feed>::default());
+        node.people.get_or_init(|| People::new(data_dir.path(), RpcUsers::default(), || 0));
         let origins = vec![PROXIED.parse().unwrap()];
         let config = Config {
             bind: ([127, 0, 0, 1], 0).into(),

@@ -1,7 +1,8 @@
 //! A form with backup files, which may be far larger than any other form.
 //!
 //! The script sends the form's encoded fields, a line feed, and then the files. The field `sizes` has the length of each
-//! file but the last. The fields pass the checks of every form before any file is stored.
+//! file but the last. The fields pass the checks of every form before any file is stored. A person's
+//! form also has each file's hash in `sha256`, so that the touch covers the files.
 
 use std::future::poll_fn;
 use std::os::unix::fs::PermissionsExt as _;
@@ -12,6 +13,7 @@ use std::sync::Arc;
 use axum::body::{Body, Bytes, HttpBody as _};
 use axum::extract::{FromRequest, Request};
 use axum::response::Response;
+use bitcoin::hashes::{Hash as _, HashEngine as _, sha256};
 use tempfile::TempDir;
 use tokio::io::AsyncWriteExt as _;
 
@@ -110,10 +112,13 @@ impl Upload {
         if !self.page.rpc.may_call(method) {
             return Err(self.page.rpc.refusal(&CallError::forbidden(&self.page.rpc.user, method)));
         }
+        self.page.rpc.check(self.page.app.node.guard(method))?;
+
         let failed = |error| CallError::internal(format!("The file could not be stored on the node: {error}"));
         let stored = PrivateFile::new(&self.page.app).map_err(failed)?;
         let mut file = tokio::fs::File::create(stored.path()).await.map_err(failed)?;
         let (mut next, mut size) = (Some(Ok(std::mem::take(&mut self.start))), 0);
+        let mut hash = sha256::Hash::engine();
         while let Some(chunk) = next {
             let mut chunk = chunk.map_err(|_| CallError::invalid("The upload was cut off. Try again."))?;
             if let Some(length) = length {
@@ -125,10 +130,16 @@ impl Upload {
                     "The file is larger than 4 GiB. Copy it to the node, and use verifysharebackup or restorewallet.",
                 ));
             }
+            hash.input(&chunk);
             file.write_all(&chunk).await.map_err(failed)?;
             next = if Some(size) == length { None } else { next_chunk(&mut self.rest).await };
         }
         file.flush().await.map_err(failed)?;
+
+        let hash = sha256::Hash::from_engine(hash).to_string();
+        if size > 0 && self.page.rpc.is_person() && !self.page.form.all("sha256").any(|confirmed| confirmed == hash) {
+            return Err(CallError::invalid("This is not the file that your passkey has confirmed. Choose it again."));
+        }
         if size == 0 { Err(CallError::invalid("No file arrived. Choose the backup file.")) } else { Ok(stored) }
     }
 }

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use keyless_api::people::Directory as _;
+use keyless_console::People;
 use keyless_cosigner::env::Environment;
 use keyless_kernel::log::CoreLog;
 use keyless_kernel::{Args, InitError, Kernel, memory};
@@ -182,7 +184,7 @@ impl Node {
             self.server = Some(self.start_server(args, runtime, rpc).map_err(&print)?);
             self.stop_answers = self.server.as_ref().map(|(_, server)| server.hold_stop_answers());
         }
-        self.start_console(runtime, cosigning.setup.names.clone()).map_err(&print)?;
+        self.start_console(args, runtime, cosigning.setup.names.clone()).map_err(&print)?;
         // The kernel prints its own errors.
         if let Err(error) = self.kernel.load() {
             self.interrupted = error == InitError::Interrupted;
@@ -226,11 +228,24 @@ impl Node {
         }
     }
 
-    fn start_console(&self, runtime: &Runtime, names: cosigners::Names) -> Result<(), String> {
+    fn start_console(&self, args: &Args, runtime: &Runtime, names: cosigners::Names) -> Result<(), String> {
         let server = self.server.as_ref();
-        let server =
-            server.map(|(threads, server)| (console::Backend(server.gateway(), names), threads.handle().clone()));
+        let server = server.map(|(threads, server)| {
+            (console::Backend(server.gateway(), names, self.open_people(args, server)), threads.handle().clone())
+        });
         runtime.block_on(self.console.open(server, self.regtest.options().console_implied))
+    }
+
+    fn open_people(&self, args: &Args, server: &Server) -> Arc<People> {
+        let kernel = self.kernel.clone();
+        let clock = move || u64::try_from(kernel.time()).unwrap_or_default();
+        let people = Arc::new(People::new(&args.datadir_net(), server.gateway().users(), clock));
+
+        if let Err(damaged) = people.list() {
+            args.init_warning(&damaged.to_string());
+        }
+        self.wallets.iter().for_each(|wallets| wallets.set_people(people.clone()));
+        people
     }
 
     fn services(&self, args: &Args) -> Arc<Services> {

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
-use keyless_console::{Console, Feed, Links};
+use keyless_console::{Console, Feed, Links, People};
 use keyless_durable as durable;
 use keyless_kernel::Args;
 use tokio::runtime::Handle;
@@ -33,11 +33,13 @@ pub struct Switch {
     feed: Arc<Feed>,
     state: Mutex<State>,
     links: OnceLock<Links>,
+    /// People can be listed and removed while the console is off.
+    people: OnceLock<Arc<People>>,
 }
 
 impl Switch {
     pub fn new(args: Args, feed: Arc<Feed>) -> Self {
-        Self { args, feed, state: Mutex::new(State::Unavailable), links: OnceLock::new() }
+        Self { args, feed, state: Mutex::new(State::Unavailable), links: OnceLock::new(), people: OnceLock::new() }
     }
 
     fn marker(&self) -> PathBuf {
@@ -48,6 +50,7 @@ impl Switch {
     pub async fn open(&self, server: Option<(Backend, Handle)>, is_implied: bool) -> Result<(), String> {
         let mut state = self.state.lock().await;
         if let Some((backend, threads)) = server {
+            self.people.get_or_init(|| backend.2.clone());
             *state = State::Off(Server { backend: Arc::new(backend), threads });
         }
         match is_wanted(&self.args) {
@@ -94,6 +97,10 @@ impl Switch {
     /// A one-time login link. `None` if the console is off.
     pub fn link(&self, user: &str) -> Option<String> {
         Some(self.links.get()?.create(user))
+    }
+
+    pub fn people(&self) -> Option<Arc<People>> {
+        self.people.get().cloned()
     }
 
     pub async fn stop(&self) {

@@ -37,7 +37,7 @@ pub enum ApprovalError {
     OwnRequest(String),
     #[error(
         "Error: the user \"{0}\" has approved this request on another member, and this member's policy needs another user to \
-         approve it"
+         approve it. Only names are compared, so two people with one name count as one"
     )]
     SameApprover(String),
     #[error("Error: the request has ended: {ending}{}", if *.is_withdrawn { REJECTION_WITHDRAWN } else { "" })]

@@ -43,6 +43,7 @@
 //! | `passphrase` | encryption of the share and the relock timer |
 //! | `policy` | the signing policy and the audit log |
 //! | `approvals` | the operator's answers to requests |
+//! | `people` | what the console's people mean for a wallet: audit entries, a removed person's approvals, a warning |
 //! | `membership` | refresh, reshare and suspension |
 //! | `retirement` | the move to a fresh key, and the warnings of an exposed or retired wallet |
 //! | `health` | the verdict on whether a wallet can sign |
@@ -87,6 +88,7 @@ mod options;
 mod passphrase;
 mod passphrase_file;
 mod payments;
+mod people;
 mod policy;
 mod prune_lock;
 mod quorum;

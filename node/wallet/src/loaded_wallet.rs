@@ -32,6 +32,7 @@ use crate::membership::Membership;
 use crate::options::WalletOptions;
 use crate::passphrase::Passphrase;
 use crate::payments::{PaymentDependencies, Payments};
+use crate::people::People;
 use crate::policy::PolicyControl;
 use crate::quorum::{Keys, Quorum, QuorumAccess};
 use crate::replication::{ReplicationDependencies, Replicator};
@@ -50,6 +51,7 @@ pub(crate) struct NodeServices {
     /// Whether the node answers calls.
     pub is_serving: Arc<AtomicBool>,
     pub lineage: Arc<Lineage>,
+    pub people: People,
     pub backup_folder: Arc<Folder>,
 }
 
@@ -75,12 +77,13 @@ pub struct LoadedWallet {
     pub(crate) backup: Arc<Backup>,
     pub(crate) automatic_backup: Arc<AutomaticBackup>,
     pub(crate) checkpoint: Checkpoint,
+    pub(crate) people: People,
     waiver: Option<Arc<Waiver>>,
 }
 
 impl LoadedWallet {
     pub(crate) fn new(node: &NodeServices, name: &str, db: Arc<WalletDb>, wallet: Wallet, keys: Option<Keys>) -> Self {
-        let NodeServices { options, chain, env, feed, is_serving, lineage, backup_folder } = node.clone();
+        let NodeServices { options, chain, env, feed, is_serving, lineage, people, backup_folder } = node.clone();
         let is_share = matches!(keys, Some(Keys { quorum: Quorum::Network(_), .. }));
         let waiver = if is_share { None } else { options.waive_syncs(&options.wallet_dir(name)).map(Arc::new) };
         let ledger = Arc::new(SharedLedger::new(
@@ -150,6 +153,7 @@ impl LoadedWallet {
             membership: Membership::new(ledger.clone(), quorum.clone()),
             automatic_backup: Arc::new(AutomaticBackup::of_loaded(backup.clone(), backup_folder)),
             checkpoint: Checkpoint::new(backup.clone(), node.chain.network()),
+            people,
             backup,
             ledger,
             quorum,

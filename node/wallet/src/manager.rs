@@ -31,6 +31,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bitcoin::Txid;
+use keyless_api::people::Directory;
 use keyless_cosigner::env::{Environment, Task, Tracked};
 use keyless_cosigner::protocol::{gossip, keygen};
 use keyless_cosigner::share::changes::Goal;
@@ -144,6 +145,7 @@ impl WalletManager {
                 feed: ChainFeed::default(),
                 is_serving: Arc::default(),
                 lineage: Arc::default(),
+                people: Arc::default(),
                 backup_folder,
             },
             tasks: Mutex::default(),
@@ -151,6 +153,11 @@ impl WalletManager {
             startup_warnings: Mutex::default(),
             this: Weak::clone(this),
         }))
+    }
+
+    /// Lets the wallets warn about the node's people. Only the first call has an effect.
+    pub fn set_people(&self, people: Arc<dyn Directory>) {
+        self.node.people.get_or_init(|| people);
     }
 
     /// Warnings about the options, reported each time a wallet is opened.
@@ -426,6 +433,7 @@ impl WalletManager {
                 &wallet.pool,
                 wallet.keys().as_ref(),
                 &wallet.automatic_backup,
+                &wallet.people,
             )
         });
         let sessions = cosigners_in_use.iter().map(|cosigner| cosigner.sessions().len()).sum();

@@ -16,6 +16,7 @@ use crate::chain_view::ChainView;
 use crate::health::absence;
 use crate::health::members::Members;
 use crate::ledger::SharedLedger;
+use crate::people::People;
 use crate::quorum::Keys;
 use crate::{health, warnings};
 
@@ -95,9 +96,12 @@ pub(crate) fn warning_kinds(
     pool: &AddressPool,
     keys: Option<&Keys>,
     automatic: &AutomaticBackup,
+    people: &People,
 ) -> WalletWarnings {
-    let kinds =
-        warnings::of_wallet(ledger, coverage, pool, keys, automatic).iter().map(|warning| warning.kind).collect();
+    let kinds = warnings::of_wallet(ledger, coverage, pool, keys, automatic, people)
+        .iter()
+        .map(|warning| warning.kind)
+        .collect();
     WalletWarnings { name: ledger.name().to_owned(), kinds }
 }
 

@@ -18,6 +18,7 @@ use crate::backup::{key_changes, last_backup, paper, sets};
 use crate::chain_sync::coverage::LeaseCoverage;
 use crate::health::{absence, descriptors, rules, write_failure};
 use crate::ledger::SharedLedger;
+use crate::people::{self, People};
 use crate::quorum::Keys;
 use crate::releases::{self, Release};
 use crate::{chain_sync, fallback, limits, retirement};
@@ -29,6 +30,7 @@ pub(crate) fn of_wallet(
     pool: &AddressPool,
     keys: Option<&Keys>,
     automatic: &AutomaticBackup,
+    people: &People,
 ) -> Vec<Warning> {
     let own_disk = write_failure(ledger, keys).map(|failure| {
         let mut warning = Warning::new(WarningKind::DiskUnwritable, format!("On this node, {failure}."));
@@ -49,6 +51,7 @@ pub(crate) fn of_wallet(
     warnings.extend(loosenings(keys));
     warnings.extend(unconfirmed_policy(me, share_state));
     warnings.extend(unconfirmed_policies(share_state).iter().map(asks_about_everything));
+    warnings.extend(people::warning(people));
     warnings.extend(rules::warnings(share_state));
     warnings.extend(descriptors::warnings(keys));
     warnings.extend(absence::warnings(keys));

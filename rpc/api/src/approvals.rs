@@ -258,12 +258,12 @@ pub struct AuditEntry {
     pub number: u64,
     /// When it was written (Unix time).
     pub time: u64,
-    /// "request", "signed", "approval", "policy", "blame", "shares", "fence" (rollback detection) or "suspension" (also
-    /// freezes).
+    /// "request", "signed", "approval", "policy" (also people, logins and unlocking), "blame", "shares", "fence" (rollback
+    /// detection) or "suspension" (also freezes).
     pub kind: String,
     /// What was decided or done.
     pub outcome: String,
-    /// The RPC user who did it. For another member's request, the user who asked there, as that member claims.
+    /// The person or RPC user who did it. For another member's request, the user who asked there, as that member claims.
     pub user: Option<String>,
     /// The particulars, as text.
     pub detail: String,

@@ -10,6 +10,7 @@ pub mod books;
 pub mod members;
 pub mod number;
 pub mod payments;
+pub mod people;
 pub mod policy;
 pub mod proof_check;
 pub mod proofs;

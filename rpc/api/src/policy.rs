@@ -62,6 +62,9 @@ pub struct Policy {
     /// An approval does not count if it comes from the RPC user who made the request.
     #[omitted = "false"]
     pub distinct_approver: IfTrue,
+    /// A user's approval counts on only one member. Only names are compared.
+    #[omitted = "false"]
+    pub one_approval_per_user: IfTrue,
     /// The seconds, up to 30 days, that any later loosening waits, including a shorter delay. Tightening is immediate.
     #[omitted = "0"]
     pub loosening_delay: Option<u64>,

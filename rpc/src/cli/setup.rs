@@ -11,6 +11,7 @@ mod create;
 mod fallback;
 mod from_folder;
 mod missing;
+mod person;
 mod policy;
 mod protect;
 mod recover;
@@ -178,6 +179,7 @@ fn finish(node: &Node<'_>, wallets: &[Node<'_>]) -> Result<(), CliError> {
         say(&format!("  Add a wallet:     {}", node.for_wallet(None).command("-rpcwallet=<name> -setup")));
         let opens_console = if console::is_on(node)? { "-ui" } else { "-setup console" };
         say(&format!("  Use a browser:    {}", node.command(opens_console)));
+        say(&format!("  Invite a person:  {}", node.for_wallet(None).command("inviteperson <name> <roles>")));
     } else {
         say(&format!("Set-up is not complete. To continue: {}", node.command("-setup")));
     }

@@ -44,9 +44,12 @@ pub(super) const METHODS: &[Declaration] = &[
         .about(&["Stops the node."])
         .params(params![opt("wait", Kind::Num, "").hidden()]),
     node("uptime", Category::Control, Viewer, Quick, answer!(uptime)).about(&["Seconds since the node started."]),
-    node("createconsolelink", Category::Hidden, Viewer, Quick, answer!(create_console_link)).ours().about(&[
-        "Returns a URL that logs the calling user in to the web console (-ui). It works once, within five minutes.",
-    ]),
+    node("createconsolelink", Category::Hidden, Viewer, Quick, answer!(create_console_link))
+        .making_login()
+        .ours()
+        .about(&[
+            "Returns a URL that logs the calling user in to the web console (-ui). It works once, within five minutes.",
+        ]),
     node("enableconsole", Category::Hidden, Administrator, Quick, answer!(enable_console)).ours().about(&[
         "Turns the web console on, on loopback, now and at later starts. The option ui=0 turns it off again.",
     ]),
@@ -131,7 +134,7 @@ fn is_ours(method: &Method) -> bool {
     match method.category {
         Category::Wallet | Category::Zmq => true,
         Category::RawTransactions => matches!(method.handler, Handler::Local(_)),
-        Category::Mining | Category::Util => method.new,
+        Category::Control | Category::Mining | Category::Util => method.new,
         _ => false,
     }
 }
@@ -186,9 +189,12 @@ mod tests {
     fn groups_and_names_are_sorted_as_core_sorts_them() {
         let kernel =
             "== Control ==\nstop\n\n== Rawtransactions ==\nanalyzepsbt \"psbt\"\n\n== Util ==\nvalidateaddress";
-        // faucet, verifymessageproof and ZMQ are answered here. Their groups are sorted in.
+        // People, faucet, verifymessageproof and ZMQ are answered here. Their groups are sorted in.
         let text = overview(kernel, false);
         let merged = kernel.replace("== Raw", "== Mining ==\nfaucet \"address\" ( amount )\n\n== Raw");
+        let people = "inviteperson \"name\" \"roles\" ( replace )\nlistpeople\nremoveperson \"name\"\n\
+                      setpersonroles \"name\" \"roles\"\nstop";
+        let merged = merged.replace("stop", people);
         let verify = r#"verifymessageproof "address" "signature" "message""#;
         assert_eq!(text, format!("{merged}\n{verify}\n\n== Zmq ==\ngetzmqnotifications"));
     }

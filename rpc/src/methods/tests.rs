@@ -4,7 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use super::all;
+use keyless_api::people::{Guard, Role};
+
+use super::{all, declarations};
 use crate::table::Format;
 
 /// The vendored `src/rpc/client.cpp`, from cargo's registry.
@@ -74,4 +76,12 @@ fn every_method_of_core_has_one_row() {
     let unique: BTreeSet<&str> = names.iter().copied().collect();
     assert_eq!(names.len(), unique.len());
     assert_eq!(unique.len(), 173);
+}
+
+#[test]
+fn a_person_only_reads_drafts_and_stops_without_a_touch() {
+    let open = declarations(true).filter(|declared| declared.role != Role::Viewer && declared.guard == Guard::Open);
+    let expected = "listpeople listremotewallets psbtbumpfee walletcreatefundedpsbt \
+                    freezeallwallets freezewallet rejectsigning suspendcosigner suspendinallwallets";
+    assert_eq!(BTreeSet::from_iter(open.map(|declared| declared.method.name)), expected.split(' ').collect());
 }

@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use base64::Engine as _;
 use bitcoin::hex::DisplayHex as _;
 use hmac::{Hmac, Mac};
+use keyless_api::people::RpcUsers;
 use rand::RngCore as _;
 use sha2::Sha256;
 use tracing::{info, warn};
@@ -27,6 +28,8 @@ pub struct Access {
     /// Whether users without a whitelist or a role may call nothing.
     deny_unlisted: bool,
     roles: Roles,
+    /// The cookie's user, or `-rpcuser`.
+    machine_user: Option<String>,
     cookie: Option<PathBuf>,
 }
 
@@ -54,6 +57,7 @@ impl Access {
         }
         // From here on a failure removes the cookie again.
         let mut access = Access {
+            machine_user: entries.first().map(|entry| entry.user.clone()),
             entries,
             whitelist: whitelist(&config.whitelist),
             deny_unlisted: config.whitelist_default.unwrap_or(!config.whitelist.is_empty()),
@@ -74,6 +78,12 @@ impl Access {
 
     pub fn roles(&self) -> &Roles {
         &self.roles
+    }
+
+    pub fn users(&self) -> RpcUsers {
+        let names = BTreeSet::from_iter(self.entries.iter().map(|entry| entry.user.clone()));
+        let approvers = names.iter().filter(|user| *user != COOKIE_USER && self.may_call(user, "approvesigning"));
+        RpcUsers { approvers: approvers.cloned().collect(), machine: self.machine_user.clone(), names }
     }
 
     /// The user that an `Authorization` header proves.

@@ -131,6 +131,7 @@ async fn answer(declared: &'static Declaration, params: &str, ctx: &Ctx) -> Resu
         return Ok(compat::node::call(ctx, declared.method.name, params).await?);
     };
     let args = bind(&declared.method, params, ctx).await?;
+    let _admitted = if declared.approves { Some(methods::people::admit_approver(ctx).await?) } else { None };
     let mut outcome = crate::caller::scope(&ctx.user, handler(ctx.clone(), args)).await;
     if let Some(wallets) = &ctx.services.wallets {
         with_names(wallets.as_ref(), declared, &mut outcome);

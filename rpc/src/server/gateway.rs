@@ -5,14 +5,16 @@ use std::pin::pin;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
-use super::Shared;
+use keyless_api::people::{Guard, Rights, Role, RpcUsers};
+
 use super::connection::LONG_CALL;
+use super::{FORBIDDEN, Limits, Shared, roles};
 use crate::backend::Ctx;
 use crate::caller::{Delivery, Owed};
 use crate::compat::wallet::is_turned_off;
-use crate::error::{Explained, RpcError, code};
+use crate::error::{Explained, Reason, RpcError, code};
 use crate::json::Value;
-use crate::methods;
+use crate::{access_log, methods};
 
 /// Made by [`Server::gateway`](super::Server::gateway). It refuses everything once the server has stopped.
 #[derive(Clone)]
@@ -71,27 +73,83 @@ impl Gateway {
         method: &str,
         params: &str,
     ) -> Option<Result<String, Explained>> {
-        let Some(shared) = self.0.upgrade().filter(|shared| !shared.interrupted.load(Ordering::Relaxed)) else {
-            return Some(Err(RpcError::misc("The node is shutting down").into()));
+        let shared = match self.running() {
+            Ok(shared) => shared,
+            Err(stopped) => return Some(Err(stopped)),
         };
         if !shared.access.may_call(user, method) {
             return shared.access.roles().refusal(user, method).map(Err);
         }
-        let ctx = Ctx {
-            services: Arc::clone(shared.dispatcher.services()),
-            user: user.to_owned(),
-            wallet: wallet.map(str::to_owned),
-            uri: "/".to_owned(),
-        };
-        // A listener drops the call when its client hangs up.
-        let owed = Owed::default();
-        let result = owed.0.clone().scope(dispatch(&shared, method, params, ctx)).await;
-        owed.0.report(Delivery::Delivered);
-        Some(result)
+        Some(deliver(&shared, shared.limits_of(user), method, params, context(&shared, user, wallet)).await)
+    }
+
+    fn running(&self) -> Result<Arc<Shared>, Explained> {
+        let shared = self.0.upgrade().filter(|shared| !shared.interrupted.load(Ordering::Relaxed));
+        shared.ok_or_else(|| RpcError::misc("The node is shutting down").into())
     }
 }
 
-async fn dispatch(shared: &Shared, method: &str, params: &str, ctx: Ctx) -> Result<String, Explained> {
+/// For the console's people. A person's name is never looked up among the RPC users, where no role means no limit.
+#[doc(hidden)]
+impl Gateway {
+    pub fn users(&self) -> RpcUsers {
+        self.0.upgrade().map(|shared| shared.access.users()).unwrap_or_default()
+    }
+
+    pub fn guard(method: &str) -> Guard {
+        methods::declaration(method).map_or(Guard::Touch, |declared| declared.guard)
+    }
+
+    pub fn person_may_call(person: &Rights, method: &str) -> bool {
+        roles::needed_for(method).is_within(&person.roles)
+    }
+
+    pub async fn call_as_person(
+        &self,
+        person: &Rights,
+        wallet: Option<&str>,
+        method: &str,
+        params: &str,
+    ) -> Result<String, Explained> {
+        let shared = self.running()?;
+        if !Self::person_may_call(person, method) {
+            let message = format!("As {}, {} may not call {method}.", Role::describe(&person.roles), person.name);
+            return Err(Explained::new(RpcError::new(FORBIDDEN, message), Reason::Forbidden));
+        }
+
+        let limits = Limits {
+            has_limiting_role: !Role::Administrator.is_within(&person.roles),
+            may_approve: Role::Approver.is_within(&person.roles),
+        };
+        deliver(&shared, limits, method, params, context(&shared, &person.name, wallet)).await
+    }
+
+    /// Adds a login or a change of passkeys to the audit logs.
+    pub async fn log_access(&self, user: &str, outcome: &'static str, detail: &str) {
+        if let Ok(shared) = self.running() {
+            access_log::note(&context(&shared, user, None), None, outcome, detail).await;
+        }
+    }
+}
+
+fn context(shared: &Shared, user: &str, wallet: Option<&str>) -> Ctx {
+    Ctx {
+        services: Arc::clone(shared.dispatcher.services()),
+        user: user.to_owned(),
+        wallet: wallet.map(str::to_owned),
+        uri: "/".to_owned(),
+    }
+}
+
+async fn deliver(shared: &Shared, limits: Limits, method: &str, params: &str, ctx: Ctx) -> Result<String, Explained> {
+    // A listener drops the call when its client hangs up.
+    let owed = Owed::default();
+    let result = owed.0.clone().scope(dispatch(shared, limits, method, params, ctx)).await;
+    owed.0.report(Delivery::Delivered);
+    result
+}
+
+async fn dispatch(shared: &Shared, limits: Limits, method: &str, params: &str, ctx: Ctx) -> Result<String, Explained> {
     let params = match Value::parse(params) {
         Ok(params @ (Value::Arr(_) | Value::Obj(_))) => params,
         Ok(Value::Null) => Value::Arr(Vec::new()),
@@ -99,7 +157,7 @@ async fn dispatch(shared: &Shared, method: &str, params: &str, ctx: Ctx) -> Resu
     };
     let place = shared.gate.enter().await.ok_or_else(|| RpcError::misc("Work queue depth exceeded"))?;
     // As over HTTP, a long call gives its place back.
-    let mut call = pin!(shared.call(method, &params, ctx));
+    let mut call = pin!(shared.call_within(limits, method, &params, ctx));
     if let Ok(result) = tokio::time::timeout(LONG_CALL, &mut call).await {
         return result;
     }

@@ -12,9 +12,7 @@ use crate::error::{Explained, Reason, RpcError};
 use crate::methods;
 
 /// The error code of a call that the user's roles do not allow. Over HTTP, a forbidden method also has status 403.
-pub const FORBIDDEN: i32 = -32001;
-
-const ROLES: [Role; 4] = [Role::Viewer, Role::Payer, Role::Approver, Role::Administrator];
+pub const FORBIDDEN: i32 = crate::error::FORBIDDEN;
 
 /// What is wrong with the `-rpcrole` options.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -28,6 +26,11 @@ pub enum RoleError {
     UnknownUser(String),
     #[error("The RPC user \"{0}\" has no role, although others do. Add one, such as -rpcrole={0}:viewer.")]
     MissingRole(String),
+}
+
+/// An unknown method is for administrators.
+pub(super) fn needed_for(method: &str) -> Role {
+    methods::declaration(method).map_or(Role::Administrator, |declared| declared.role)
 }
 
 /// The roles of each user that has any.
@@ -48,8 +51,7 @@ impl Roles {
                 return Err(RoleError::UnknownUser(user.to_owned()));
             }
             for name in names.split(',').map(str::trim) {
-                let role = ROLES.into_iter().find(|role| role.name().eq_ignore_ascii_case(name));
-                let role = role.ok_or_else(|| RoleError::UnknownRole(name.to_owned()))?;
+                let role = Role::named(name).ok_or_else(|| RoleError::UnknownRole(name.to_owned()))?;
                 roles.entry(user.to_owned()).or_default().insert(role);
             }
         }
@@ -71,14 +73,14 @@ impl Roles {
 
     /// The user's roles for a message, such as "payer and approver".
     pub(super) fn describe(&self, user: &str) -> Option<String> {
-        Some(self.0.get(user)?.iter().map(|role| role.name()).collect::<Vec<_>>().join(" and "))
+        self.0.get(user).map(Role::describe)
     }
 
-    /// Why the user's roles forbid a method, if they do. An unknown method is for administrators.
+    /// Why the user's roles forbid a method, if they do.
     pub(super) fn refusal(&self, user: &str, method: &str) -> Option<Explained> {
         let roles = self.0.get(user)?;
-        let needed = methods::declaration(method).map_or(Role::Administrator, |declared| declared.role);
-        if needed == Role::Viewer || roles.contains(&needed) || roles.contains(&Role::Administrator) {
+        let needed = needed_for(method);
+        if needed.is_within(roles) {
             return None;
         }
         let (has, needs) = (self.describe(user)?, needed.name());

@@ -22,7 +22,7 @@ use crate::declaration::prelude::*;
 use crate::error::{Explained, RpcError};
 
 pub(super) const METHODS: &[Declaration] = &[
-    own("freezeallwallets", Approver, Quick, answer!(stop::freezeallwallets))
+    own("freezeallwallets", Approver, Quick, answer!(stop::freezeallwallets)).without_touch()
         .about(&[
             "Stops all signing in all of this node's wallets, on every member.",
             "It acts as freezewallet in each wallet, also if that is locked or unloaded. A wallet is \"waiting\" while \
@@ -34,7 +34,7 @@ pub(super) const METHODS: &[Declaration] = &[
         "Lifts the freeze of all wallets on this member.",
         "It acts as unfreezewallet in each frozen wallet.",
     ]),
-    own("suspendinallwallets", Administrator, Quick, answer!(stop::suspendinallwallets))
+    own("suspendinallwallets", Administrator, Quick, answer!(stop::suspendinallwallets)).without_touch()
         .about(&[
             "Suspends a member in all of this node's wallets.",
             "It acts as suspendcosigner in each wallet of which that is or was a member, also if the wallet is locked \
@@ -49,7 +49,7 @@ pub(super) const METHODS: &[Declaration] = &[
         .about(&["Ends this node's suspension of a member in all wallets."])
         .params(params![req("member", Kind::Str, "The peer ID or name of the suspended member.").text(),])
         .examples(&[r#"["carol"]"#]),
-    own("replaceinallwallets", Administrator, Quick, answer!(replace::replaceinallwallets))
+    own("replaceinallwallets", Administrator, Quick, answer!(replace::replaceinallwallets)).approving()
         .about(&[
             "Suspends a member in all wallets, and approves that a new machine takes its places.",
             "Call this on every member that stays, and give each line to the new machine's operator, for \

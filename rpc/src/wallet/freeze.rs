@@ -14,6 +14,7 @@ use super::select;
 
 pub(super) const METHODS: &[Declaration] = &[
     own("freezewallet", Approver, Quick, answer!(freezewallet))
+        .without_touch()
         .about(&[
             "Stops all signing for the wallet, on every member.",
             "Every member that hears of the freeze stops signing until its own administrator runs unfreezewallet. New \

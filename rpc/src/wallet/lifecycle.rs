@@ -87,6 +87,7 @@ pub(super) const METHODS: &[Declaration] = &[
         ])
         .examples(&[r#"["treasury"]"#, r#"["treasury","<peerid>","<fingerprint>"]"#]),
     own("listremotewallets", Administrator, Quick, answer!(listremotewallets))
+        .without_touch()
         .about(&[
             "Asks the connected co-signers for the wallets of which this node holds no share.",
             "A co-signer lists a wallet only to its members, such as a node that has lost its share and kept its \
@@ -99,6 +100,7 @@ pub(super) const METHODS: &[Declaration] = &[
         ])
         .examples(&["[]", r#"["treasury"]"#]),
     own("suspendcosigner", Administrator, Quick, answer!(suspendcosigner))
+        .without_touch()
         .about(&[
             "Stops this member from taking part in any session that includes the given member.",
             "The suspension applies to this wallet and lasts until resumecosigner. The other members are told, and \

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use keyless_api::all_wallets::Action;
 
+use crate::access_log;
 use crate::args::Args;
 use crate::backend::Ctx;
 use crate::error::{RpcError, code};
@@ -75,6 +76,7 @@ pub(super) async fn encryptwallet(ctx: Ctx, args: Args) -> RpcResult {
         return Err(RpcError::invalid_parameter(EMPTY));
     }
     wallet.encrypt(passphrase).await?;
+    access_log::note(&ctx, Some(wallet.name()), "passphrase", "the share was encrypted").await;
     Ok(ENCRYPTED.into())
 }
 
@@ -90,6 +92,7 @@ pub(super) async fn walletpassphrase(ctx: Ctx, args: Args) -> RpcResult {
         return Err(RpcError::invalid_parameter(EMPTY));
     }
     wallet.unlock(passphrase, seconds.min(MAX_SLEEP_S)).await.map_err(|error| explain(error, passphrase, ""))?;
+    access_log::note(&ctx, Some(wallet.name()), "unlock", "the share was unlocked").await;
     Ok(Value::Null)
 }
 
@@ -102,6 +105,7 @@ pub(super) async fn walletpassphrasechange(ctx: Ctx, args: Args) -> RpcResult {
         return Err(RpcError::invalid_parameter(EMPTY));
     }
     wallet.change_passphrase(old, new).await.map_err(|error| explain(error, old, "old "))?;
+    access_log::note(&ctx, Some(wallet.name()), "passphrase", "the share's passphrase was changed").await;
     Ok(Value::Null)
 }
 
@@ -110,6 +114,7 @@ pub(super) async fn walletlock(ctx: Ctx, _args: Args) -> RpcResult {
     ensure_encrypted(wallet.as_ref(), "walletlock")?;
     ensure_not_rescanning(wallet.as_ref(), "locking the wallet")?;
     wallet.lock().await?;
+    access_log::note(&ctx, Some(wallet.name()), "lock", "the share was locked").await;
     Ok(Value::Null)
 }
 

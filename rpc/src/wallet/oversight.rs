@@ -64,6 +64,7 @@ pub(super) const METHODS: &[Declaration] = &[
             .default("false"),
         ]),
     own("approvesigning", Approver, Quick, answer!(approvesigning))
+        .approving()
         .about(&[
             "Approves a request that waits for this member's operator.",
             "This also overrides an earlier rejection, as long as the request waits. A request that has ended cannot \
@@ -72,6 +73,7 @@ pub(super) const METHODS: &[Declaration] = &[
         .params(params![REQUEST_ID,])
         .examples(&[r#"["<id>"]"#]),
     own("rejectsigning", Approver, Quick, answer!(rejectsigning))
+        .without_touch()
         .about(&[
             "Rejects a request that waits for this member's operator.",
             "The rejection binds this member only. The others can still sign if they reach the threshold without it, \

@@ -295,6 +295,7 @@ fn read(value: &Value, network: Network, member_of: &dyn Fn(&str) -> Result<Memb
     full.extensions.fee_budgets = named.collect();
     let descriptors = each(value, "descriptors", |text| Ok(args::str_of(text)?.trim().to_owned()))?;
     full.extensions.descriptors = descriptors;
+    full.extensions.one_approval_per_user = flag(value, "one_approval_per_user", false)?;
     let recipient = |text: &Value| Recipient::parse(args::str_of(text)?, network).map_err(bad_recipient);
     let list = |list: &Value| args::arr_of(list)?.iter().map(recipient).collect();
     Ok(Draft { full, recipients: each(value, "rules", |rule| optional(rule, "recipients", list))? })
@@ -443,6 +444,7 @@ fn write(full: &FullPolicy, peerid_of: &dyn Fn(&MemberId) -> String) -> shown::P
         max_tip_age: policy.max_tip_age_seconds,
         cross_scheme: (*cross_scheme == CrossScheme::Refused).then_some(false),
         distinct_approver: approvals.distinct_approver,
+        one_approval_per_user: full.extensions.one_approval_per_user,
         loosening_delay: Some(full.loosening_delay_seconds).filter(|seconds| *seconds > 0),
         descriptors: full.extensions.descriptors.clone(),
         rules: policy.rules.iter().map(rule).collect(),

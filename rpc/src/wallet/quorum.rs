@@ -9,6 +9,7 @@ use keyless_api::number::Decimal;
 use keyless_api::quorum::{Aborted, BackupState, Key, Member, QuorumInfo, Session};
 use keyless_api::shares::CurrentBackupFile;
 
+use crate::access_log;
 use crate::args::Args;
 use crate::backend::Ctx;
 use crate::declaration::prelude::*;
@@ -196,6 +197,7 @@ async fn addcosigner(ctx: Ctx, args: Args) -> Result<Added> {
 
 async fn removecosigner(ctx: Ctx, args: Args) -> Result<Removed> {
     let (peerid, warnings) = ctx.wallets()?.remove_cosigner(&select::member(&ctx, args.str(0)?)?).await?;
+    access_log::note(&ctx, None, "disallow", &format!("{peerid} was taken off the allow-list")).await;
     Ok(Removed { peerid, warnings })
 }
 

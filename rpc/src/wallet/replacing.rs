@@ -33,6 +33,7 @@ pub(super) const REPLACEMENT: Params = params![
 
 pub(super) const METHODS: &[Declaration] = &[
     own("replacemember", Administrator, Quick, answer!(replacemember))
+        .approving()
         .about(&[
             "Suspends a member, and approves that a new machine takes its place.",
             "Call this on every member that stays. It adds the new machine as a co-signer, suspends the member that \

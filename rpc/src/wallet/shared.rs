@@ -7,6 +7,7 @@ use keyless_api::books::{self, Label};
 use keyless_api::payments::Payment;
 use tss_wallet::wallet::requests::MAX_MESSAGE_BYTES;
 
+use crate::access_log;
 use crate::args::Args;
 use crate::backend::Ctx;
 use crate::declaration::prelude::*;
@@ -109,6 +110,13 @@ async fn confirmlabel(ctx: Ctx, args: Args) -> Result<Label> {
             "You wrote this label, and the policy has distinct_approver. Ask another approver to confirm it",
         ));
     }
+    access_log::note(
+        &ctx,
+        Some(wallet.name()),
+        "vouch",
+        &format!("the label \"{label}\" of {} was confirmed", args.str(0)?),
+    )
+    .await;
     getlabelinfo(ctx, args).await
 }
 

@@ -23,6 +23,16 @@ pub async fn show(page: Page) -> Response {
     layout::page(&page, "Audit log", content(&page).await).await
 }
 
+/// The log keeps entries about access under the policy's kind.
+fn topic(entry: &AuditEntry) -> String {
+    match (entry.kind.as_str(), entry.outcome.as_str()) {
+        ("policy", "invite" | "enrol" | "login" | "roles" | "remove" | "disallow") => "Access".to_owned(),
+        ("policy", "lock" | "unlock" | "passphrase") => "Share".to_owned(),
+        ("policy", "vouch") => "Label".to_owned(),
+        (kind, _) => capitalized(kind),
+    }
+}
+
 async fn content(page: &Page) -> CallResult<Markup> {
     page.require_wallet().await?;
     if page.rpc.get::<WalletInfo>("getwalletinfo").await.is_ok_and(|wallet| wallet.quorum.is_none()) {
@@ -41,7 +51,7 @@ async fn content(page: &Page) -> CallResult<Markup> {
             tr {
                 td.muted { (entry.number) }
                 td.muted { (time(entry.time)) }
-                td.nowrap { strong { (capitalized(&entry.kind)) } " " (badge(tone, &entry.outcome)) }
+                td.nowrap { strong { (topic(entry)) } " " (badge(tone, &entry.outcome)) }
                 td { @if let Some(member) = entry.peerid.as_deref() { (chip(page, member)) } }
                 td.nowrap { @if let Some(user) = entry.user.as_deref() { bdi { (user) } } }
                 td {

@@ -3,6 +3,7 @@
 pub mod change;
 mod fields;
 pub mod limits;
+pub mod operators;
 pub mod rule;
 pub mod upkeep;
 
@@ -72,6 +73,7 @@ async fn content(page: &Page) -> CallResult<Markup> {
                     option value="ask" { "Ask me" }
                     option value="refuse" selected[page.typed_or("proofs", proofs_answer(policy)) == "refuse"] { "Refuse" }
                 } }
+                (operators::question(page, &quorum.info, current.version == 0 || policy.is_none_or(|policy| policy.one_approval_per_user)))
                 (upkeep::offer(&quorum.info))
                 @if policy.is_none() { (super::setup::fingerprint_check(page, &quorum.info)) }
                 button { "Replace the policy" }
@@ -179,6 +181,7 @@ fn summary(page: &Page, quorum: &Quorum, policy: Option<&Policy>) -> Markup {
                 }
             }
             @if policy.distinct_approver { dt { "Approver" } dd { "Not the user who asks" } }
+            @if policy.one_approval_per_user { dt { "Each name approves" } dd { "On only one member" } }
             @if permissions.iter().any(|(is_allowed, _)| *is_allowed) {
                 dt { "Also allowed" } dd { @for (is_allowed, text) in permissions { @if is_allowed { p { (text) } } } }
             }
@@ -289,6 +292,7 @@ pub async fn apply_template(page: Page) -> Response {
         };
         let mut current = Current::load(&page).await?;
         current.policy["rules"] = upkeep::before(&page.form, rules);
+        operators::apply(&page.form, &mut current.policy);
         // A proof matches only the last of these rules, which asks.
         if let Some(answer) = page.form.find("proofs") {
             current.policy["messages"] = json!(answer == "ask");

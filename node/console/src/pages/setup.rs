@@ -11,7 +11,7 @@ use serde_json::json;
 
 use self::create::Roster;
 use super::policy::change::Current;
-use super::policy::upkeep;
+use super::policy::{operators, upkeep};
 use crate::markup::{Tone, badge, banner, card, copyable, hidden, table};
 use crate::node::{CallError, CallResult};
 use crate::outcome::Outcome;
@@ -212,6 +212,7 @@ pub async fn last_step(page: &Page) -> Markup {
                 (page.post("/setup/policy", "stack", html! {
                     (fingerprint_check(page, &quorum))
                     p { "This node signs nothing until it has a policy. Every member chooses its own, and can change it later." }
+                    (operators::question(page, &quorum, true))
                     (upkeep::offer(&quorum))
                     div.actions {
                         button.primary { "Ask me about every payment" }
@@ -254,6 +255,7 @@ pub async fn set_first_policy(page: Page) -> Response {
         }
         current.policy["rules"] = upkeep::before(&page.form, vec![json!({"name": "all", "action": "ask"})]);
         current.policy["messages"] = json!(true);
+        operators::apply(&page.form, &mut current.policy);
         let warnings = page.rpc.act("setsigningpolicy", json!([current.policy.to_string()])).await?;
         Ok(Outcome::done("This node now signs the payments and proofs that you approve.", &warnings))
     };

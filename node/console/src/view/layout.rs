@@ -18,7 +18,7 @@ pub async fn page(page: &Page, title: &str, content: CallResult<Markup>) -> Resp
     let (status, content) = content.map_or_else(|error| failure(page, &error), |content| (StatusCode::OK, content));
     let pending = page.request_count().await;
     let body = html! {
-        body data-live {
+        body data-live data-person[page.rpc.is_person()] {
             a.skip href="#content" { "Skip to content" }
             aside.sidebar {
                 div.topbar {

@@ -36,6 +36,7 @@ static SECTIONS: [Section; 7] = [
         icon: Icon::Members,
         pages: &[
             ("/members", "Members"),
+            ("/people", "People"),
             ("/policy", "Policy"),
             ("/share", "Share and backup"),
             ("/recovery", "Recovery"),
@@ -95,7 +96,7 @@ pub fn main(page: &Page, pending: usize) -> Markup {
                 }
             }
             div.account {
-                @if let Some(roles) = page.app.node.limiting_roles(&page.session.user) {
+                @if let Some(roles) = page.rpc.limiting_roles().or_else(|| page.rpc.is_person().then(|| "administrator".to_owned())) {
                     p #role .muted { bdi { (page.session.user) } " · " (roles) }
                 }
                 button.small type="button" data-switch-unit { "Show sats" }
@@ -110,7 +111,8 @@ pub fn main(page: &Page, pending: usize) -> Markup {
 
 /// Names the wallet beside the heading, for a phone, whose menu is folded.
 pub fn current_wallet(page: &Page) -> Markup {
-    let is_of_node = ["/approvals", "/setup", "/recovery", "/blocks"].into_iter().any(|path| is_current(page, path));
+    let is_of_node =
+        ["/approvals", "/people", "/setup", "/recovery", "/blocks"].into_iter().any(|path| is_current(page, path));
     html! {
         @if let Some(name) = page.rpc.wallet.as_deref().filter(|_| !is_of_node) {
             p #current-wallet { small { "Wallet " } strong { bdi { (wallet_name(name)) } } }

@@ -423,6 +423,7 @@ impl WalletHandle for Handle {
                 &loaded.pool,
                 loaded.keys().as_ref(),
                 &loaded.automatic_backup,
+                &loaded.people,
             )
         })
         .await

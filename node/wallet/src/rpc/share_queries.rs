@@ -6,11 +6,12 @@ use keyless_api::all_wallets::{
     Approve, Freeze, Freezing, HeldShare, HeldShares, OpenReplacement, OpenedReplacement, ReadPlans, Refresh,
     RestoreShare, StorePlan, Suspend,
 };
+use keyless_api::people::{LogAccess, Removal, WithdrawApprovals};
 use keyless_cosigner::peer_name;
 use keyless_cosigner::protocol::requests::handover;
 use keyless_cosigner::schema::approval::Answer;
 use keyless_cosigner::share::changes::Goal;
-use keyless_rpc::error::{Reason, RpcError};
+use keyless_rpc::error::{Explained, Reason, RpcError};
 use keyless_rpc::wallet::backend::{NodeQuery, ReplacementRequest, RestoreWallet, Wallets as _};
 use tss_wallet::MemberId;
 
@@ -20,7 +21,7 @@ use crate::manager::{WalletManager, plans};
 use crate::quorum::{Keys, Quorum, parse_member};
 use crate::rpc::blocking;
 use crate::rpc::manager_calls::{run, share_of};
-use crate::{approvals, freeze, membership};
+use crate::{approvals, freeze, membership, people};
 
 pub(super) async fn answer(manager: &WalletManager, query: NodeQuery) {
     let env = &manager.node.env;
@@ -89,18 +90,51 @@ pub(super) async fn answer(manager: &WalletManager, query: NodeQuery) {
         NodeQuery::Approve(pending) => pending.answer(approve).await,
         NodeQuery::Freeze(pending) => pending.answer(stop).await,
         NodeQuery::HeldShares(pending) => pending.answer(list).await,
+        NodeQuery::LogAccess(pending) => pending.answer(|entry| log_access(manager, entry)).await,
         NodeQuery::OpenReplacement(pending) => pending.answer(open_replacement).await,
         NodeQuery::ReadPlans(pending) => pending.answer(read_plans).await,
         NodeQuery::Refresh(pending) => pending.answer(refresh).await,
         NodeQuery::RestoreShare(pending) => pending.answer(restore).await,
         NodeQuery::StorePlan(pending) => pending.answer(store_plan).await,
         NodeQuery::Suspend(pending) => pending.answer(suspend).await,
+        NodeQuery::WithdrawApprovals(pending) => pending.answer(|user| withdraw_approvals(manager, user)).await,
     }
 }
 
-fn held_shares(manager: &WalletManager, former: Option<&str>) -> Vec<HeldShare> {
+async fn log_access(manager: &WalletManager, entry: LogAccess) -> Result<(), Explained> {
+    let logged = run(manager, async move |this| {
+        for (keys, name) in all_shares(this) {
+            if entry.wallet.as_ref().is_none_or(|wallet| *wallet == name) {
+                people::log(&keys, entry.outcome, &entry.detail);
+            }
+        }
+        Ok::<_, RpcError>(())
+    });
+    Ok(logged.await?)
+}
+
+async fn withdraw_approvals(
+    manager: &WalletManager,
+    WithdrawApprovals(user): WithdrawApprovals,
+) -> Result<Removal, Explained> {
+    let withdrawn = run(manager, async move |this| {
+        let mut removal = Removal::default();
+        for (keys, _) in all_shares(this) {
+            people::withdraw_approvals(&keys, &user, &mut removal);
+        }
+        Ok::<_, RpcError>(removal)
+    });
+    Ok(withdrawn.await?)
+}
+
+/// Each share with the name of its wallet.
+fn all_shares(manager: &WalletManager) -> Vec<(Keys, String)> {
     let names = manager.list().into_iter().chain(manager.unloaded_shares());
-    let shares = Vec::from_iter(names.filter_map(|name| Some((share_of(manager, &name).ok()?, name))));
+    names.filter_map(|name| Some((share_of(manager, &name).ok()?, name))).collect()
+}
+
+fn held_shares(manager: &WalletManager, former: Option<&str>) -> Vec<HeldShare> {
+    let shares = all_shares(manager);
     let mut peers = manager.member.allowed();
     peers.extend(former.and_then(parse_member));
     for (Keys { share_state, .. }, _) in &shares {

@@ -1,5 +1,7 @@
 //! Choosing a signing policy from templates.
 
+use std::io::IsTerminal as _;
+
 use bitcoin::{Amount, Denomination};
 use keyless_api::upkeep;
 
@@ -36,7 +38,10 @@ pub fn choose_template(wallet: &Node<'_>, is_regtest: bool) -> Result<Option<Val
     ];
     say("The first three also ask you about every proof and signed message.");
     let has_fallback = wallet.quorum()?.fallback.is_some();
-    let with_rules = |rules| Ok::<_, CliError>(with_rules([renewals(has_fallback)?, rules].concat(), is_regtest));
+    let with_rules = |rules| {
+        let policy = with_rules([renewals(has_fallback)?, rules].concat(), is_regtest);
+        Ok::<_, CliError>(policy.with_opt("one_approval_per_user", has_different_operators()?.then_some(true)))
+    };
     loop {
         let policy = match choose("Policy", &templates)? {
             Template::AskAlways => with_rules(vec![rule("all", "ask")])?,
@@ -68,6 +73,15 @@ pub fn confirm_restored(wallet: &Node<'_>) -> Result<(), CliError> {
         choose_template(wallet, false)?;
     }
     Ok(())
+}
+
+fn has_different_operators() -> Result<bool, CliError> {
+    // A script's answers do not expect this question.
+    if !std::io::stdin().is_terminal() {
+        return Ok(false);
+    }
+    say("If different people run the members, each name may approve a payment on only one of them.");
+    confirm("Do different people run the members?")
 }
 
 /// The rule for renewals, if the wallet needs them and the operator wants it.

@@ -2,7 +2,7 @@
 
 use std::io::IsTerminal as _;
 
-use super::{backup, console, fallback, policy, recovery_key, rejoin};
+use super::{backup, console, fallback, person, policy, recovery_key, rejoin};
 use crate::cli::checklist::{self, Checklist};
 use crate::cli::format::shell_word;
 use crate::cli::members::Members;
@@ -25,7 +25,10 @@ pub fn all(wallets: &[Node<'_>], is_forced: bool) -> Result<(), CliError> {
     // A script's answers do not expect the optional questions.
     let is_interactive = std::io::stdin().is_terminal();
     let mut entered = Entered { policy: None, passphrase: unlocked_with.values().next().cloned() };
+    let mut offers_passkey = is_interactive;
+    let mut is_new_member = false;
     for (position, wallet) in wallets.iter().enumerate() {
+        is_new_member |= wallet.policy()?.version == 0;
         if wallets.len() > 1 {
             heading(&format!("Wallet \"{}\"", wallet.wallet.as_deref().unwrap_or_default()));
         }
@@ -36,10 +39,21 @@ pub fn all(wallets: &[Node<'_>], is_forced: bool) -> Result<(), CliError> {
         if (is_interactive || is_forced) && checklist::is_policy_unconfirmed(&wallet.quorum()?) {
             policy::confirm_restored(wallet)?;
         }
-        back_up(wallet, passphrase.as_ref().or(unlocked_with.get(&wallet.wallet)), is_interactive && position == 0)?;
+        let has_new_key = is_interactive && position == 0 && recovery_key::offer(wallet)?;
+        let is_automatic = recovery_key::wait_for_file(wallet)?;
+        if has_new_key {
+            console::offer(&wallet.for_wallet(None))?;
+            offers_passkey = console::is_on(wallet)?;
+        }
+        back_up(wallet, passphrase.as_ref().or(unlocked_with.get(&wallet.wallet)), is_automatic)?;
         entered.passphrase = passphrase.or(entered.passphrase);
     }
-    Ok(())
+
+    // Only a run that has asked for a policy offers this, so that later runs do not ask again.
+    wallets
+        .first()
+        .filter(|_| offers_passkey && is_new_member)
+        .map_or(Ok(()), |wallet| person::offer(&wallet.for_wallet(None)))
 }
 
 /// Offers a new share both the previous policy and the previous passphrase. Returns that passphrase if both are set.
@@ -75,12 +89,7 @@ fn ask_policy_and_passphrase(wallet: &Node<'_>, entered: &mut Entered) -> Result
     passphrase::unlock_after(wallet, entered.passphrase.clone())
 }
 
-fn back_up(wallet: &Node<'_>, passphrase: Option<&Passphrase>, offers_key: bool) -> Result<(), CliError> {
-    let has_new_key = offers_key && recovery_key::offer(wallet)?;
-    let is_automatic = recovery_key::wait_for_file(wallet)?;
-    if has_new_key {
-        console::offer(&wallet.for_wallet(None))?;
-    }
+fn back_up(wallet: &Node<'_>, passphrase: Option<&Passphrase>, is_automatic: bool) -> Result<(), CliError> {
     let checklist = Checklist::load(wallet)?;
     if !is_automatic && !checklist.backup_verified {
         backup::make(wallet, checklist.passphrase, passphrase.cloned())?;

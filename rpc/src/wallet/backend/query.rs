@@ -5,7 +5,7 @@
 
 use std::any::Any;
 
-use keyless_api::{Query, all_wallets, approvals, books, payments, quorum, scans, shares};
+use keyless_api::{Query, all_wallets, approvals, books, payments, people, quorum, scans, shares};
 use tokio::sync::oneshot;
 
 use super::{WalletHandle, Wallets};
@@ -120,6 +120,8 @@ queries! {
         all_wallets::RestoreShare,
         all_wallets::StorePlan,
         all_wallets::Suspend,
+        people::LogAccess,
+        people::WithdrawApprovals,
     }
 }
 

@@ -59,6 +59,7 @@ pub(super) const METHODS: &[Declaration] = &[
         ])])
         .examples(&[r#"["<hex>"]"#]),
     core("walletcreatefundedpsbt", Payer, Quick, answer!(signing::walletcreatefundedpsbt))
+        .without_touch()
         .about(&[
             "Builds and funds a transaction, and returns it as a PSBT.",
             "Nothing is signed. Pass the PSBT to testsigningpolicy to see this member's decision, or to \

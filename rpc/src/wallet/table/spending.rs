@@ -292,6 +292,7 @@ pub(super) const METHODS: &[Declaration] = &[
         .returns(&[record(&[hex("txid", "The replacement's transaction ID."), inline(BUMPED)])])
         .examples(&[r#"["<txid>"]"#, r#"["<txid>",{"fee_rate":20}]"#]),
     core("psbtbumpfee", Payer, Quick, answer!(bumping::psbtbumpfee))
+        .without_touch()
         .about(&[
             "Drafts a higher-fee replacement for an unconfirmed payment, as an unsigned PSBT.",
             "The replacement is built as in bumpfee, but is neither signed nor broadcast. This also works in a \

@@ -22,9 +22,10 @@ pub const PATH: &str = "/policy/limits";
 /// The most total limits that a policy can have.
 const MAX_LIMITS: usize = 8;
 
-const SWITCHES: [(&str, &str); 3] = [
+const SWITCHES: [(&str, &str); 4] = [
     ("cross_scheme", "Let the taproot key sign by ECDSA, and the ECDSA key in taproot scripts (rarely needed)"),
     ("distinct_approver", "The user who asks for a payment cannot also approve it"),
+    ("one_approval_per_user", "Each name may approve a payment on only one member"),
     ("messages", "Let the rules decide on signing messages too"),
 ];
 
@@ -86,8 +87,12 @@ async fn content(page: &Page) -> CallResult<Markup> {
     for (number, limit) in policy.limits.iter().enumerate() {
         values.set_limit(&format!("limit{number}"), limit);
     }
-    let switches =
-        SWITCHES.into_iter().zip([policy.cross_scheme != Some(false), policy.distinct_approver, policy.messages]);
+    let switches = SWITCHES.into_iter().zip([
+        policy.cross_scheme != Some(false),
+        policy.distinct_approver,
+        policy.one_approval_per_user,
+        policy.messages,
+    ]);
     switches.filter(|(_, is_on)| *is_on).for_each(|((name, _), _)| values.set(name, "on"));
     values.set_duration("delay", policy.loosening_delay.unwrap_or_default());
     let values = values.or_typed(page);

@@ -1,0 +1,172 @@
+//! This member's people: inviting them, changing their roles and removing them.
+
+use axum::response::Response;
+use keyless_api::people::{Invitation, PeopleList, Person, Removal, Role};
+use maud::{Markup, html};
+use serde_json::json;
+
+use super::own_passkeys;
+use crate::markup::format::{capitalized, count, time};
+use crate::markup::icon::Icon;
+use crate::markup::{Tone, badge, banner, card, copyable, empty, hidden, qr, table};
+use crate::node::{CallError, CallResult};
+use crate::outcome::Outcome;
+use crate::page::Page;
+use crate::view::layout;
+
+const PATH: &str = "/people";
+
+pub async fn show(page: Page) -> Response {
+    layout::page(&page, "People", content(&page).await).await
+}
+
+async fn content(page: &Page) -> CallResult<Markup> {
+    if page.rpc.is_person() && !page.rpc.is_administrator() {
+        return Ok(own_passkeys::section(page));
+    }
+
+    let list: PeopleList = page.rpc.get("listpeople").await?;
+    let is_open = |invitation: &&Invitation| {
+        list.people
+            .iter()
+            .any(|person| person.name == invitation.name && person.invited_until == Some(invitation.expires))
+    };
+    Ok(html! {
+        p.lead { "People log in with passkeys, and confirm payments, approvals and changes with a touch. Each member has its own list." }
+        @for warning in &list.warnings { (banner(Tone::Warn, html! { (warning) })) }
+        @if let Some(invitation) = page.outcome.shown().filter(is_open) { (link(page, invitation)) }
+        div #people { (card("On this member", html! {
+            @if list.people.is_empty() {
+                (empty(Icon::Members, "Nobody yet", html! { p { "Invite yourself first, as an administrator." } }))
+            } @else {
+                (table(&["Name", "Roles", "Login", ">"], html! { @for person in &list.people { (row(page, person)) } }))
+            }
+        })) }
+        (own_passkeys::section(page))
+        div #invite { (card("Invite a person", invitation_form(page))) }
+    })
+}
+
+fn row(page: &Page, person: &Person) -> Markup {
+    let question =
+        format!("Remove {}? Their logins, passkeys and unused approvals on this member end at once.", person.name);
+    html! {
+        tr {
+            td { strong { bdi { (person.name) } } }
+            td { (person.roles.join(", ")) }
+            td {
+                @if !person.passkeys.is_empty() { (badge(Tone::Good, &count(person.passkeys.len(), "passkey"))) }
+                @else if person.invited_until.is_some() { (badge(Tone::Warn, "Invited")) }
+                @else { (badge(Tone::Bad, "Invitation expired")) }
+            }
+            td.right { div.inline {
+                (page.post("/people/remove", "", html! {
+                    (hidden("person", &person.name)) button.small.danger data-confirm=(question) { "Remove" }
+                }))
+                details.popover {
+                    summary.button.small { "Roles…" }
+                    (page.post("/people/roles", "stack", html! {
+                        (hidden("person", &person.name))
+                        (role_fields(|role| person.roles.iter().any(|held| held == role)))
+                        button.primary { "Save roles" }
+                    }))
+                }
+            } }
+        }
+    }
+}
+
+fn role_fields(is_held: impl Fn(&str) -> bool) -> Markup {
+    let meaning = |role| match role {
+        Role::Viewer => "reads",
+        Role::Payer => "receives and pays",
+        Role::Approver => "approves and freezes",
+        Role::Administrator => "does everything",
+    };
+    html! {
+        fieldset {
+            legend { "Roles" }
+            @for role in Role::ALL {
+                label.choice {
+                    input type="checkbox" name=(role.name()) checked[is_held(role.name())];
+                    span { (capitalized(role.name())) " " small { (meaning(role)) } }
+                }
+            }
+        }
+    }
+}
+
+fn invitation_form(page: &Page) -> Markup {
+    if !page.session.proof.is_recent_link() || !page.app.node.people().is_machine(&page.session.user) {
+        return html! {
+            p.muted {
+                "Only the node's machine invites people and widens roles. Run this there. Its link allows both on this page \
+                 for 15 minutes."
+            }
+            pre.command { "keyless-cli -chain=" (page.app.config.network.to_core_arg()) " -ui" }
+        };
+    }
+
+    let fields = html! {
+        label {
+            "Name" input name="name" value=(page.typed("name")) maxlength="64" required;
+            small { "Spell a person's name the same on every member, and give different people different names." }
+        }
+        (role_fields(|role| page.outcome.fields.find("name").is_some() && !page.typed(role).is_empty()))
+        details { summary.muted { "Has this person lost all passkeys?" }
+            label.choice { input type="checkbox" name="replace"; "Replace them, and end the person's logins" }
+        }
+        button.primary { "Create an invitation" }
+    };
+    page.post("/people/invite", "stack narrow", fields)
+}
+
+fn link(page: &Page, invitation: &Invitation) -> Markup {
+    let is_local = page.app.node.people().entrance.get().is_none_or(|entrance| entrance.origin.is_localhost());
+    let content = html! {
+        p {
+            "Give this link only to " strong { bdi { (invitation.name) } } ". It works once, until " (time(invitation.expires)) "."
+        }
+        (copyable(&invitation.link))
+        @if is_local {
+            p.muted { "It works on the node's machine or through an SSH tunnel. A phone needs HTTPS and " code.nowrap { "-uiorigin" } "." }
+        } @else if let Some(code) = qr::code(&invitation.link) {
+            div.centered { (code) }
+        }
+    };
+    html! { div #invitation { (card("Invitation", content)) } }
+}
+
+fn chosen_roles(page: &Page) -> CallResult<String> {
+    let chosen = Vec::from_iter(Role::ALL.map(Role::name).into_iter().filter(|role| page.form.find(role).is_some()));
+    if chosen.is_empty() { Err(CallError::invalid("Choose at least one role.")) } else { Ok(chosen.join(",")) }
+}
+
+pub async fn invite(page: Page) -> Response {
+    let invited = async {
+        let params = json!([page.form.get("name"), chosen_roles(&page)?, page.form.find("replace").is_some()]);
+        let invitation: Invitation = page.rpc.call("inviteperson", params).await?;
+        Ok(Outcome::done(format!("{} is invited.", invitation.name), &invitation.warnings).showing(invitation))
+    };
+    page.finish(PATH, invited.await)
+}
+
+pub async fn set_roles(page: Page) -> Response {
+    let changed = async {
+        page.rpc.act("setpersonroles", json!([page.form.get("person"), chosen_roles(&page)?])).await?;
+        Ok(Outcome::done("The roles are in force.", &[]))
+    };
+    page.finish(PATH, changed.await)
+}
+
+pub async fn remove(page: Page) -> Response {
+    let name = page.form.get("person");
+    let removed = page.rpc.call::<Removal>("removeperson", json!([name])).await.map(|removal| {
+        let approvals = match removal.withdrawn.len() {
+            0 => String::new(),
+            number => format!(", with {}", count(number, "unused approval")),
+        };
+        Outcome::done(format!("{name} is removed from this member{approvals}."), &removal.warnings)
+    });
+    page.finish(PATH, removed)
+}

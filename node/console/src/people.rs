@@ -1,0 +1,315 @@
+//! The node's list of people, with their roles, passkeys and invitations (ADR 46). No backup contains it.
+
+mod stored;
+
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
+
+use bitcoin::hex::DisplayHex as _;
+use keyless_api::people::{self as shown, Directory, Invitation, PeopleError, PeopleList, Rights, RpcUsers};
+use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
+use webauthn_rs::prelude::{AuthenticationResult, Passkey};
+
+use self::stored::{Invited, digest};
+pub use self::stored::{Key, Person, PersonId};
+use crate::origin::Origin;
+use crate::passkeys::PasskeyError;
+use crate::sessions::{Proof, Sessions, random_token, same_token};
+
+const FILE: &str = "people.json";
+const MAX_PEOPLE: usize = 200;
+const MAX_PASSKEYS: usize = 8;
+/// Members cut a longer user name off when they compare approvals.
+const MAX_NAME_CHARS: usize = 64;
+const INVITATION_SECS: u64 = 86_400;
+
+/// Where invitations lead.
+pub struct Entrance {
+    pub origin: Origin,
+    pub warnings: Vec<String>,
+}
+
+pub struct People {
+    path: PathBuf,
+    users: RpcUsers,
+    /// Unix time.
+    clock: Box<dyn Fn() -> u64 + Send + Sync>,
+    /// `None` until the file has been read. A damaged file is tried again at each use, so its remedy needs no restart.
+    list: Mutex<Option<Vec<Person>>>,
+    /// All logins, of which a removal must end the person's.
+    pub(crate) sessions: Arc<Sessions>,
+    /// Set when the console starts.
+    pub(crate) entrance: OnceLock<Entrance>,
+}
+
+impl People {
+    pub fn new(data_dir: &Path, users: RpcUsers, clock: impl Fn() -> u64 + Send + Sync + 'static) -> Self {
+        Self {
+            path: data_dir.join(FILE),
+            users,
+            clock: Box::new(clock),
+            list: Mutex::default(),
+            sessions: Arc::default(),
+            entrance: OnceLock::new(),
+        }
+    }
+
+    fn read(&self) -> Result<MappedMutexGuard<'_, Vec<Person>>, PeopleError> {
+        let mut list = self.list.lock();
+        if list.is_none() {
+            *list = Some(stored::read(&self.path)?);
+        }
+        Ok(MutexGuard::map(list, Option::get_or_insert_default))
+    }
+
+    /// Applies a change once it is durable, and ends the logins that it leaves without their passkey.
+    fn change<T, E: From<PeopleError>>(&self, edit: impl FnOnce(&mut Vec<Person>) -> Result<T, E>) -> Result<T, E> {
+        let mut list = self.read()?;
+        let mut changed = list.clone();
+        let result = edit(&mut changed)?;
+        stored::write(&self.path, &changed)?;
+
+        *list = changed;
+        self.sessions.close_if(|proof| proof.is_passkey() && holder(&list, proof).is_none());
+        Ok(result)
+    }
+
+    pub(crate) fn is_machine(&self, user: &str) -> bool {
+        self.users.machine.as_deref() == Some(user)
+    }
+
+    /// An RPC user of the same name could act under it with a password.
+    fn check_not_rpc_user(&self, name: &str) -> Result<(), PeopleError> {
+        let clash = self.users.names.iter().find(|user| is_same_name(user, name));
+        clash.map_or(Ok(()), |user| Err(PeopleError::NameOfRpcUser(user.clone())))
+    }
+
+    /// The person behind a login, unless that person or the login's passkey was removed.
+    pub(crate) fn logged_in(&self, proof: &Proof) -> Option<Person> {
+        holder(&self.read().ok()?, proof).cloned()
+    }
+
+    /// The person who may log in under this name.
+    pub(crate) fn named(&self, name: &str) -> Result<Person, PeopleError> {
+        let list = self.read()?;
+        let person = &list[position(&list, name)?];
+        self.check_not_rpc_user(&person.name)?;
+        Ok(person.clone())
+    }
+
+    fn open_invitation<'a>(&self, person: &'a Person) -> Option<&'a Invited> {
+        person.invitation.as_ref().filter(|invited| (self.clock)() < invited.expires)
+    }
+
+    fn is_invited(&self, person: &Person, token: &str) -> bool {
+        self.open_invitation(person).is_some_and(|invited| same_token(&invited.token_sha256, &digest(token)))
+    }
+
+    pub(crate) fn invited(&self, token: &str) -> Result<Person, PasskeyError> {
+        let person = self.read()?.iter().find(|person| self.is_invited(person, token)).cloned();
+        let person = person.ok_or(PasskeyError::NoInvitation)?;
+        self.check_not_rpc_user(&person.name)?;
+        Ok(person)
+    }
+
+    pub(crate) fn new_key(&self, label: &str, origin: &Origin, credential: Passkey) -> Result<Key, PeopleError> {
+        Ok(Key { label: valid_name(label)?, origin: origin.to_string(), added: (self.clock)(), credential })
+    }
+
+    /// Spends an invitation on its person's first passkey.
+    pub(crate) fn enrol(&self, token: &str, key: Key) -> Result<(), PasskeyError> {
+        self.change(|list| {
+            check_unregistered(list, &key)?;
+            let person =
+                list.iter_mut().find(|person| self.is_invited(person, token)).ok_or(PasskeyError::NoInvitation)?;
+            person.invitation = None;
+            person.passkeys = vec![key];
+            Ok(())
+        })
+    }
+
+    pub(crate) fn add_key(&self, id: PersonId, key: Key) -> Result<(), PasskeyError> {
+        self.change(|list| {
+            check_unregistered(list, &key)?;
+            let person = with_id(list, id)?;
+            person.check_room()?;
+            person.passkeys.push(key);
+            Ok(())
+        })
+    }
+
+    pub(crate) fn remove_key(&self, id: PersonId, key_id: &str) -> Result<Key, PasskeyError> {
+        self.change(|list| {
+            let keys = &mut with_id(list, id)?.passkeys;
+            let place = keys.iter().position(|key| key.id() == key_id).ok_or(PasskeyError::Removed)?;
+            if keys.len() == 1 { Err(PasskeyError::Last) } else { Ok(keys.remove(place)) }
+        })
+    }
+
+    /// Returns the key behind a verified assertion, unless it was removed since the challenge, and keeps its counter.
+    pub(crate) fn note_use(&self, id: PersonId, used: &AuthenticationResult) -> Result<Key, PasskeyError> {
+        let mut list = self.read()?;
+        let mut keys = with_id(&mut list, id)?.passkeys.iter_mut();
+        let updated = keys.find_map(|key| Some((key.credential.update_credential(used)?, key.clone())));
+        let (has_changed, key) = updated.ok_or(PasskeyError::Removed)?;
+
+        // The counter only detects clones. A full disk must not keep out a person who comes to freeze the wallet.
+        if has_changed && let Err(error) = stored::write(&self.path, &list) {
+            tracing::warn!("A passkey's counter was not saved: {error}");
+        }
+        Ok(key)
+    }
+
+    fn shown(&self, person: &Person) -> shown::Person {
+        let key = |key: &Key| shown::Passkey { label: key.label.clone(), origin: key.origin.clone(), added: key.added };
+        shown::Person {
+            name: person.name.clone(),
+            roles: person.roles.iter().map(|role| role.name().to_owned()).collect(),
+            passkeys: person.passkeys.iter().map(key).collect(),
+            invited_until: self.open_invitation(person).map(|invited| invited.expires),
+        }
+    }
+}
+
+impl Directory for People {
+    fn list(&self) -> Result<PeopleList, PeopleError> {
+        let people = Vec::from_iter(self.read()?.iter().map(|person| self.shown(person)));
+        let clashes = people.iter().filter_map(|person| self.check_not_rpc_user(&person.name).err());
+        let clashes = clashes.map(|clash| format!("A person cannot log in: {clash}"));
+        Ok(PeopleList { warnings: clashes.chain(self.password_warning()).collect(), people })
+    }
+
+    fn find(&self, name: &str) -> Result<shown::Person, PeopleError> {
+        let list = self.read()?;
+        Ok(self.shown(&list[position(&list, name)?]))
+    }
+
+    fn invite(&self, by: &str, Rights { name, roles }: Rights, replace: bool) -> Result<Invitation, PeopleError> {
+        if !self.is_machine(by) {
+            return Err(PeopleError::NeedsMachine);
+        }
+        let mut name = valid_name(&name)?;
+        self.check_not_rpc_user(&name)?;
+        let entrance = self.entrance.get().ok_or(PeopleError::ConsoleOff)?;
+        entrance.origin.check_passkeys()?;
+
+        let token = random_token();
+        let expires = (self.clock)().saturating_add(INVITATION_SECS);
+        self.change(|list| {
+            if let Ok(place) = position(list, &name) {
+                let earlier = list.remove(place);
+                if !earlier.passkeys.is_empty() && !replace {
+                    return Err(PeopleError::Enrolled(earlier.name));
+                }
+                // Approvals are recorded under the earlier spelling.
+                name = earlier.name;
+            }
+            if list.len() >= MAX_PEOPLE {
+                return Err(PeopleError::TooManyPeople(MAX_PEOPLE));
+            }
+            let invitation = Some(Invited { token_sha256: digest(&token), expires });
+            list.push(Person { id: PersonId::new_v4(), name: name.clone(), roles, passkeys: Vec::new(), invitation });
+            Ok(())
+        })?;
+
+        let link = format!("{}/login/invitation/{token}", entrance.origin);
+        Ok(Invitation { name, link, expires, warnings: entrance.warnings.clone() })
+    }
+
+    fn set_roles(&self, by: &str, Rights { name, roles }: Rights) -> Result<shown::Person, PeopleError> {
+        self.change(|list| {
+            let place = position(list, &name)?;
+            let person = &mut list[place];
+            if !self.is_machine(by) && !roles.iter().all(|role| role.is_within(&person.roles)) {
+                return Err(PeopleError::NeedsMachine);
+            }
+            person.roles = roles;
+            Ok(self.shown(person))
+        })
+    }
+
+    fn remove(&self, name: &str) -> Result<(), PeopleError> {
+        self.change(|list| position(list, name).map(|place| drop(list.remove(place))))
+    }
+
+    fn has_people(&self) -> bool {
+        self.read().is_ok_and(|list| !list.is_empty())
+    }
+
+    fn knows(&self, user: &str) -> bool {
+        self.users.names.contains(user) || self.named(user).is_ok()
+    }
+
+    fn password_warning(&self) -> Option<String> {
+        (!self.users.approvers.is_empty() && self.has_people()).then(|| {
+            let users = self.users.approvers.join(", ");
+            format!(
+                "These RPC users can still approve on this member with only a password: {users}. Remove them from the \
+                 configuration, or limit them with rpcrole."
+            )
+        })
+    }
+}
+
+impl Person {
+    pub fn check_room(&self) -> Result<(), PasskeyError> {
+        if self.passkeys.len() < MAX_PASSKEYS { Ok(()) } else { Err(PasskeyError::TooMany(MAX_PASSKEYS)) }
+    }
+
+    /// The passkeys that were made at exactly this origin.
+    pub fn credentials_at(&self, origin: &Origin) -> Result<Vec<Passkey>, PasskeyError> {
+        let first = self.passkeys.first().ok_or(PasskeyError::NotEnrolled)?;
+        let fitting = self.passkeys.iter().filter(|key| key.origin == origin.to_string());
+        let credentials = Vec::from_iter(fitting.map(|key| key.credential.clone()));
+        if credentials.is_empty() { Err(PasskeyError::OtherOrigin(first.origin.clone())) } else { Ok(credentials) }
+    }
+}
+
+impl Key {
+    pub fn id(&self) -> String {
+        self.credential.cred_id().as_slice().to_lower_hex_string()
+    }
+}
+
+fn holder<'a>(list: &'a [Person], proof: &Proof) -> Option<&'a Person> {
+    let Proof::Passkey { person: id, key_id } = proof else { return None };
+    list.iter().find(|person| person.id == *id && person.passkeys.iter().any(|key| key.id() == *key_id))
+}
+
+fn with_id(list: &mut [Person], id: PersonId) -> Result<&mut Person, PasskeyError> {
+    list.iter_mut().find(|person| person.id == id).ok_or(PasskeyError::Removed)
+}
+
+fn position(list: &[Person], name: &str) -> Result<usize, PeopleError> {
+    let place = list.iter().position(|person| is_same_name(&person.name, name));
+    place
+        .ok_or_else(|| PeopleError::Unknown(keyless_text::escape_controls(name).chars().take(MAX_NAME_CHARS).collect()))
+}
+
+fn check_unregistered(list: &[Person], new: &Key) -> Result<(), PasskeyError> {
+    let is_known = list.iter().flat_map(|person| &person.passkeys).any(|key| key.id() == new.id());
+    if is_known { Err(PasskeyError::Registered) } else { Ok(()) }
+}
+
+fn is_same_name(left: &str, right: &str) -> bool {
+    left.to_lowercase().split_whitespace().eq(right.to_lowercase().split_whitespace())
+}
+
+/// The name of a person or a passkey, with single spaces. The cookie's user begins with `__`.
+pub fn valid_name(typed: &str) -> Result<String, PeopleError> {
+    let is_hidden = |character: char| {
+        character.is_control()
+            || keyless_text::is_display_control(character)
+            || matches!(character, '\u{ad}' | '\u{200b}'..='\u{200d}' | '\u{2060}'..='\u{2064}' | '\u{feff}')
+    };
+    let name = Vec::from_iter(typed.split_whitespace()).join(" ");
+    let fits = (1..=MAX_NAME_CHARS).contains(&name.chars().count());
+    if fits && !name.starts_with("__") && !typed.trim().contains(is_hidden) {
+        Ok(name)
+    } else {
+        Err(PeopleError::InvalidName)
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,33 @@
+//! Invites the operator to log in to the console with a passkey.
+
+use keyless_api::people::{Invitation, PeopleList};
+
+use crate::cli::CliError;
+use crate::cli::node::{Node, decode};
+use crate::cli::terminal::{ask, heading, say};
+use crate::json::Value;
+
+/// Asks, unless the member has people or cannot list them.
+pub fn offer(node: &Node<'_>) -> Result<(), CliError> {
+    let Ok(listed) = node.attempt("listpeople", Value::Null)? else { return Ok(()) };
+    if !decode::<PeopleList>("listpeople", &listed)?.people.is_empty() {
+        return Ok(());
+    }
+
+    heading("Your passkey");
+    say("With a passkey you log in to the web console as its administrator, and the audit log names you.");
+    say("Use your own name, spelled the same on every member. Entering one turns the console on.");
+    loop {
+        // With a default, different operators would share a name, and count as one person.
+        let name = ask("Your name (Enter skips this)")?;
+        if name.is_empty() || node.submit("enableconsole", Value::Null)?.is_none() {
+            return Ok(());
+        }
+        if let Some(Invitation { link, .. }) =
+            node.submit_own("inviteperson", Value::arr([name.as_str(), "administrator"]))?
+        {
+            say(&format!("Open this link within a day to create your passkey: {link}"));
+            return Ok(());
+        }
+    }
+}
