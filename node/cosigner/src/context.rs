@@ -12,6 +12,7 @@ use std::sync::{Arc, Weak};
 
 use bitcoin::Network;
 use keyless_p2p::cosigners::Carrier;
+use keyless_signer::state::payments::deferred::DeferredTransactions;
 use parking_lot::Mutex;
 use tss_wallet::MemberId;
 
@@ -20,15 +21,14 @@ use crate::context::host::{Host, HostSlot};
 use crate::context::locks::Locks;
 use crate::context::parts::Background;
 use crate::context::shutdown::Shutdown;
-use crate::env::{Environment, Instant, sleep};
 use crate::env::chain::Chain;
+use crate::env::{Environment, Instant, sleep};
 use crate::session::admission::limits::Limits;
 use crate::session::messenger::Messenger;
 use crate::session::table::Sessions;
 use crate::share::membership::changes::Changes;
 use crate::share::membership::join_approvals::JoinApprovals;
 use crate::share::membership::latest_approvals::LatestRequests;
-use crate::share::payments::deferred::DeferredTransactions;
 use crate::share::registry::Shares;
 use crate::timeouts::{STOP_POLL, STOP_TIMEOUT};
 

@@ -6,6 +6,7 @@ use bitcoin::{BlockHash, Network};
 use keyless_p2p::cosigners::{Carrier, Events};
 use keyless_signer::policy::approvals::AnswerError;
 use keyless_signer::schema::approval::{Answer, Approval};
+use keyless_signer::state::payments::deferred::DeferredTransactions;
 use parking_lot::Mutex;
 use tokio::task::AbortHandle;
 use tss_wallet::{MemberId, SessionId, SigningIdentity, WalletId};
@@ -14,11 +15,14 @@ use crate::context::Context;
 use crate::context::config::{CosignerConfig, MembershipConfig};
 use crate::context::host::{Host, HostSlot};
 use crate::context::locks::{Lock, LockKey, Locks};
-use crate::context::parts::{AddressLeases, Custody, Gossip, KeyGeneration, KeyLeases, Links, Publishing, Replication, Resharing, ShareChanges, Signer, Signing, Tracking, Transport};
+use crate::context::parts::{
+    AddressLeases, Custody, Gossip, KeyGeneration, KeyLeases, Links, Publishing, Replication, Resharing, ShareChanges,
+    Signer, Signing, Tracking, Transport,
+};
 use crate::context::shutdown::Shutdown;
 use crate::env::{Chain, Environment};
 use crate::protocol::displaced;
-use crate::router::{Router, self};
+use crate::router::{self, Router};
 use crate::session::admission::limits::Limits;
 use crate::session::messenger::Messenger;
 use crate::session::table::{SessionInfo, SessionKind};
@@ -26,7 +30,6 @@ use crate::share::epoch::EpochState;
 use crate::share::membership::changes::Changes;
 use crate::share::membership::journal::JournalFile;
 use crate::share::membership::latest_approvals::LatestRequests;
-use crate::share::payments::deferred::DeferredTransactions;
 use crate::share::registry::Shares;
 use crate::wire::{Message, SessionHeader};
 

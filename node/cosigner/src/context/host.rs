@@ -3,18 +3,18 @@
 use std::sync::{Arc, OnceLock, Weak};
 
 use async_trait::async_trait;
-use bitcoin::{Block, BlockHash, OutPoint, Transaction, Txid};
 use bitcoin::secp256k1::PublicKey;
+use bitcoin::{Block, BlockHash, OutPoint, Transaction, Txid};
+use keyless_signer::state::payments::deferred::Awaited;
 use keyless_signer::wire::idempotency::PaymentClaim;
-use tss_wallet::{MemberId, WalletDb, WalletId};
 use tss_wallet::keys::ImportRecord;
+use tss_wallet::{MemberId, WalletDb, WalletId};
 
 use crate::error::QuorumError;
 use crate::share::epoch::EpochState;
 use crate::share::membership::changes::Goal;
-use crate::share::payments::deferred::Awaited;
-use crate::wire::{AddressLabel, LeaseRange};
 use crate::wire::idempotency::RelatedPayment;
+use crate::wire::{AddressLabel, LeaseRange};
 
 /// The co-signer's notifications and queries to the owner of the wallets.
 #[async_trait(?Send)]

@@ -5,9 +5,9 @@ use std::fmt;
 use bitcoin::BlockHash;
 use keyless_p2p::cosigners::DownReason;
 use keyless_signer::wire::refusal::{Refusal, peer_name};
-use tss_wallet::{Epoch, MemberId, SignError};
 use tss_wallet::policy::Denial;
 use tss_wallet::text::escape_controls;
+use tss_wallet::{Epoch, MemberId, SignError};
 
 use crate::older_members::messages;
 

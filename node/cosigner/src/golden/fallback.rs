@@ -9,7 +9,7 @@ use tss_wallet::keys::fallback::{Fallback, FallbackTerms};
 use crate::golden::invitation;
 use crate::golden::messages::proposal;
 use crate::share::membership::changes::stored::StoredProgress;
-use crate::wire::{Invitation, Message, Proposal, WireError, self};
+use crate::wire::{self, Invitation, Message, Proposal, WireError};
 
 const KEY: &str = "[0a1b2c3d/86h/1h/0h]tpubDCGFPGYLgFgSqHR7dnxaTjV1ekpy2k9aXRHnD14fCViBTRtYjTDvw7NaqwDFCpXiFSAPcSRp3Y96ZoywgAwqKqWLykqFzDnZYdarDRpdCVy";
 

@@ -4,18 +4,24 @@ use keyless_signer::wire::approval::Provenance;
 use keyless_signer::wire::refusal::Refusal;
 use tss_wallet::policy::Denial;
 
-use crate::wire::{Message, SignRequest};
 use crate::wire::version::Feature;
+use crate::wire::{Message, SignRequest};
 
 /// What to send in place of a message that the receiver could not decode. `None` if it can.
 pub(crate) fn substitute(message: &Message, receiver_has: impl Fn(Feature) -> bool) -> Option<Message> {
     match message {
         // The signers of one attempt may run different releases.
-        Message::Sign(request) if *request.provenance != Provenance::default() && !receiver_has(Feature::SignedApprovals) => {
+        Message::Sign(request)
+            if *request.provenance != Provenance::default() && !receiver_has(Feature::SignedApprovals) =>
+        {
             Some(Message::Sign(SignRequest { provenance: Box::default(), ..request.clone() }))
         }
-        Message::Refuse(Refusal::Expired) if !receiver_has(Feature::Guarantees) => Some(Message::Refuse(Refusal::NeedsApproval)),
-        Message::Refuse(refusal) if !receiver_has(Feature::Withdrawals) => refusal.before_withdrawals().map(Message::Refuse),
+        Message::Refuse(Refusal::Expired) if !receiver_has(Feature::Guarantees) => {
+            Some(Message::Refuse(Refusal::NeedsApproval))
+        }
+        Message::Refuse(refusal) if !receiver_has(Feature::Withdrawals) => {
+            refusal.before_withdrawals().map(Message::Refuse)
+        }
         _ => None,
     }
 }

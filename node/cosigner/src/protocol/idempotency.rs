@@ -12,11 +12,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bitcoin::{OutPoint, Txid};
 use bitcoin::consensus::encode::serialize;
+use bitcoin::{OutPoint, Txid};
 use keyless_signer::error::state::StateError;
 use keyless_signer::gate::idempotency::check_consistent;
 use keyless_signer::schema::approval::OPEN_SECONDS;
+use keyless_signer::state::payments::reservations::keys::KeyReservations;
 use keyless_signer::validate::checked::Checked;
 use keyless_signer::wire::idempotency::{PaymentClaim, digest};
 use keyless_signer::wire::refusal::Refusal;
@@ -29,18 +30,17 @@ use crate::context::host::HostSlot;
 use crate::context::parts::KeyLeases;
 use crate::env::{Chain, Instant, entropy, sleep};
 use crate::error::QuorumError;
-use crate::protocol::{link_wait, repair_wait};
-use crate::protocol::gossip::{payments, self};
+use crate::protocol::gossip::{self, payments};
 use crate::protocol::requests::handover;
+use crate::protocol::{link_wait, repair_wait};
 use crate::session::channel::Session;
 use crate::session::gather::{Gather, Reply};
 use crate::session::table::SessionKind;
 use crate::share::epoch::EpochState;
-use crate::share::payments::reservations::keys::KeyReservations;
 use crate::share::registry::Shares;
 use crate::timeouts::{KEY_LEASE_REPLY, Timeout};
-use crate::wire::{Blob, Message, SessionHeader};
 use crate::wire::idempotency::{KeyAnswer, KeyRequest, KeyUse};
+use crate::wire::{Blob, Message, SessionHeader};
 
 /// Range of the random delay between requests for a key that another coordinator holds. The delay grows with the number
 /// of attempts.
@@ -344,9 +344,9 @@ impl Drop for KeyLease<'_> {
 #[cfg(test)]
 mod tests {
     use bitcoin::hashes::Hash;
+    use keyless_signer::state::payments::reservations::keys::MAX_HELD_PER_MEMBER;
     use tss_wallet::SessionId;
 
-    use crate::share::payments::reservations::keys::MAX_HELD_PER_MEMBER;
     use super::*;
 
     const ONE: MemberId = MemberId([1; 32]);

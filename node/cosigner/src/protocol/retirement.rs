@@ -7,8 +7,8 @@ use keyless_signer::error::state::StateError;
 use keyless_signer::state::retirement::Successor;
 
 use crate::context::parts::Publishing;
-use crate::protocol::{rollback, warnings};
 use crate::protocol::requests::handover;
+use crate::protocol::{rollback, warnings};
 use crate::share::epoch::EpochState;
 
 /// Retires a wallet for the successor with this local name and share, or with `None` undoes that.

@@ -19,8 +19,8 @@ use crate::session::admission::pace::Pacer;
 use crate::session::admission::rate::CountedBytes;
 use crate::session::outages::Outages;
 use crate::timeouts::{MAX_ROUND_TRIP, SUSPICION_TTL};
-use crate::wire::{Message, SessionHeader, self};
 use crate::wire::version::Negotiated;
+use crate::wire::{self, Message, SessionHeader};
 
 pub struct Messenger {
     identity: SigningIdentity,
@@ -131,7 +131,7 @@ impl Messenger {
 
     /// Signs, frames and queues one message. False if the member cannot be reached now.
     pub(crate) fn send(&self, header: &SessionHeader, round: u16, to: MemberId, message: &Message) -> bool {
-let plain = substitute(message, |feature| self.negotiated(&to).has(feature));
+        let plain = substitute(message, |feature| self.negotiated(&to).has(feature));
         let frame = match wire::seal(&self.identity, header, round, to, plain.as_ref().unwrap_or(message)) {
             Ok(frame) => frame,
             Err(error) => {

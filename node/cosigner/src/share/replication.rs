@@ -1,4 +1,4 @@
 //! The replicated facts, and the progress of their exchange.
 
-pub mod facts;
 pub mod exchange;
+pub mod facts;

@@ -3,17 +3,17 @@
 use std::sync::Arc;
 
 use keyless_signer::wire::refusal::{Refusal, peer_name};
-use tss_wallet::{Epoch, MemberId, RedealParams, Roster, Split};
 use tss_wallet::redeal::RedealImports;
+use tss_wallet::{Epoch, MemberId, RedealParams, Roster, Split};
 
 use crate::context::parts::{Approving, Vetting};
 use crate::env::{Chain, Environment};
 use crate::older_members::ceremonies;
+use crate::protocol::epochs::{self, MAX_EPOCH_JUMP, succession};
 use crate::protocol::operator;
-use crate::protocol::epochs::{MAX_EPOCH_JUMP, self, succession};
-use crate::protocol::reshare::{absent, imports, newcomer, removal, restore};
-use crate::protocol::reshare::consent::{Change, self};
+use crate::protocol::reshare::consent::{self, Change};
 use crate::protocol::reshare::rules::{params_of, repairs, with_another};
+use crate::protocol::reshare::{absent, imports, newcomer, removal, restore};
 use crate::share::epoch::EpochState;
 use crate::wire::{Invitation, PROTOCOL_VERSION, Proposal, ReshareKind, SessionHeader};
 

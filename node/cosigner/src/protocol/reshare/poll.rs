@@ -8,7 +8,7 @@ use keyless_signer::wire::consent::Consent;
 use tss_wallet::{Epoch, MemberId, WalletId};
 
 use crate::context::parts::Polling;
-use crate::protocol::survey::{MAX_BEHIND, self};
+use crate::protocol::survey::{self, MAX_BEHIND};
 use crate::session::channel::Session;
 use crate::session::gather::{Gather, Reply};
 use crate::session::table::SessionKind;

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use keyless_signer::validate::checked::Checked;
 use keyless_signer::wire::refusal::Refusal;
-use tss_wallet::{MemberId, Outgoing, Recipient, SessionId, SignError};
 use tss_wallet::sign::Verdict;
 use tss_wallet::sign::any_key::{AnyKeyItem, count_ecdsa};
+use tss_wallet::{MemberId, Outgoing, Recipient, SessionId, SignError};
 
 use crate::env::{Chain, Environment};
 use crate::protocol::rollback;

@@ -131,7 +131,6 @@ impl Deref for CountedBytes {
 mod tests {
     use std::time::Duration;
 
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     #[test]

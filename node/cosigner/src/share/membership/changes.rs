@@ -5,8 +5,8 @@
 pub(crate) mod stored;
 pub(crate) mod wait;
 
-use std::fmt;
 use std::collections::VecDeque;
+use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,8 +14,8 @@ use keyless_signer::lifecycle::{Event, State};
 use keyless_signer::wire::course::{Ask, Ending};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use tss_wallet::{Epoch, MemberId, PublicKeys, Roster, SessionId, WalletId};
 use tss_wallet::keys::fallback::FallbackTerms;
+use tss_wallet::{Epoch, MemberId, PublicKeys, Roster, SessionId, WalletId};
 use zeroize::Zeroizing;
 
 use crate::share::membership::changes::stored::StoredChange;

@@ -20,14 +20,14 @@ use std::sync::Arc;
 use bitcoin::hashes::{Hash, HashEngine, sha256};
 use keyless_signer::error::facts::FactError;
 use keyless_signer::error::state::StateError;
-use keyless_signer::schema::rows;
 use keyless_signer::schema::keys::{FACT_PREFIX, LOG_HEAD_PREFIX, UNAPPLIED_PREFIX};
+use keyless_signer::schema::rows;
 use keyless_signer::state::replica::Replica;
 use keyless_signer::wire::course::PAYMENT;
 use keyless_signer::wire::facts::{Fact, FactId, LogId, MAX_SUPERSEDED, Position, Topic};
 use parking_lot::Mutex;
-use tss_wallet::{Family, MemberId, SigningIdentity, WalletDb, WalletId};
 use tss_wallet::store::{Batch, Sync};
+use tss_wallet::{Family, MemberId, SigningIdentity, WalletDb, WalletId};
 
 use crate::share::replication::facts::backlog::{Backlog, postponed_row_key, unapplied_row_key};
 use crate::share::replication::facts::cache::Cache;

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use keyless_signer::schema::keys::{POSTPONED_PREFIX, UNAPPLIED_PREFIX};
-use tss_wallet::{Family, WalletDb};
 use tss_wallet::store::{Batch, StoreError};
+use tss_wallet::{Family, WalletDb};
 
 use crate::share::replication::facts::log::FactKey;
 

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, HashMap};
 use keyless_signer::error::facts::FactError;
 use keyless_signer::schema::rows;
 use keyless_signer::wire::facts::{Fact, LogId, Position};
-use tss_wallet::{Family, MemberId, WalletDb, WalletId};
 use tss_wallet::store::{Batch, Sync};
+use tss_wallet::{Family, MemberId, WalletDb, WalletId};
 
 use crate::share::replication::facts::backlog::{Backlog, enqueue};
 use crate::share::replication::facts::cache::Cache;
