@@ -348,6 +348,7 @@ impl Dkg {
 
     fn after_echo(&mut self, share: &KeyShare, pairs: PairSetup<Answered>) -> Result<Vec<Outgoing>, DkgError> {
         self.rounds.compare()?;
+        crate::keys::degree::check(share.public(), share.imported())?;
         let share = Arc::new(share.with_pairs(pairs.finish(&self.rounds.private()?)?, self.modes));
         let (trial, private) = trial::Trial::start(&share, &self.params_hash, &self.seed)?;
         self.state = State::Trial { share, trial };

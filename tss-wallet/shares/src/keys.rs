@@ -10,6 +10,7 @@ pub mod bulk;
 #[doc(hidden)]
 pub mod cache;
 mod certificate;
+pub(crate) mod degree;
 pub mod fallback;
 mod imported;
 mod reference;

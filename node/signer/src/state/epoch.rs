@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use tss_wallet::keys::ImportedKeys;
 use tss_wallet::sign::any_key::{AnyKeyItem, count_ecdsa};
@@ -38,6 +38,7 @@ pub struct EpochSigner {
     unconfirmed: AtomicBool,
     /// The quorum has continued without this member.
     out: AtomicBool,
+    has_full_degree: OnceLock<bool>,
 }
 
 impl Deref for EpochSigner {
@@ -101,6 +102,7 @@ impl EpochSigner {
             standby: Standby::default(),
             unconfirmed: AtomicBool::new(unconfirmed),
             out: AtomicBool::new(false),
+            has_full_degree: OnceLock::new(),
         }
     }
 
@@ -145,6 +147,11 @@ impl EpochSigner {
     /// The key share, or `None` while it is locked.
     pub(crate) fn share(&self) -> Option<Arc<KeyShare>> {
         self.secret.share()
+    }
+
+    /// Whether every key of this epoch needs t shares. One that does not still signs, so that its coins can be moved.
+    pub fn has_full_degree(&self) -> bool {
+        *self.has_full_degree.get_or_init(|| self.public.has_full_degree(&self.imported))
     }
 
     /// Whether the share needs its passphrase before it can be used.

@@ -15,7 +15,8 @@ const LEAST_COIN: Amount = Amount::from_sat(1_000);
 
 /// The most urgent first.
 pub(crate) fn of(ledger: &SharedLedger, keys: &Keys) -> Vec<Warning> {
-    let own = [departed(keys), unconfirmed(keys), has_coins(ledger, keys), descriptors_left(keys)];
+    let own =
+        [departed(keys), threshold_too_low(keys), unconfirmed(keys), has_coins(ledger, keys), descriptors_left(keys)];
     own.into_iter().flatten().chain(elsewhere(keys)).collect()
 }
 
@@ -38,6 +39,21 @@ pub(super) fn descriptors_left(keys: &Keys) -> Option<Warning> {
         if count == 1 { "" } else { "s" }
     );
     (count > 0).then(|| Warning::new(WarningKind::RetiredHasDescriptors, message))
+}
+
+/// A refresh would end the warning, but whoever has kept the old shares could still sign.
+fn threshold_too_low(keys: &Keys) -> Option<Warning> {
+    if keys.share_state.has_full_degree() {
+        return None;
+    }
+    let threshold = keys.share_state.threshold();
+    let message =
+        format!("One of this wallet's keys was dealt so that fewer than {threshold} members can sign with it.");
+    let warning = Warning::new(WarningKind::ThresholdTooLow, message);
+    Some(match keys.successor_name() {
+        Some(name) => warning.explain(&format!(" This wallet is retired for \"{name}\".")).with_step(None),
+        None => warning.advise(" Create a new wallet, and make it the successor with retirewallet."),
+    })
 }
 
 /// It outlasts the coins, because the wallet's addresses can still be paid.

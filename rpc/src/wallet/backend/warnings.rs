@@ -174,6 +174,9 @@ warnings! {
     MemberPolicyUnconfirmed = "member_policy_unconfirmed", Warning:
         "Another member asks its operator about every request."
         => "Ask that operator to confirm the member's policy" [];
+    ThresholdTooLow = "threshold_too_low", Critical:
+        "Fewer members than the threshold can sign with one of the wallet's keys."
+        => "Create a wallet with the present members, and retire this one for it" ["retirewallet", "<successor>"];
     PasswordCanApprove = "password_can_approve", Warning:
         "This member has people with passkeys, but a password can still approve."
         => "Remove that user from the configuration, or limit it with rpcrole, and restart" [];

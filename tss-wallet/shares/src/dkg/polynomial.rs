@@ -27,6 +27,8 @@ pub(crate) fn random_scalar(rng: &mut ChaCha20Rng) -> Scalar {
 
 /// The values at 1 … n of a random polynomial of degree t−1 with this constant term.
 pub(crate) fn evaluations(constant: &Scalar, threshold: u8, count: u8, rng: &mut ChaCha20Rng) -> Secrets {
+    #[cfg(test)]
+    let threshold = crate::keys::degree::tests::dealt_threshold(threshold);
     let mut coefficients: Secrets = Zeroizing::new(Vec::with_capacity(usize::from(threshold)));
     coefficients.push(*constant);
     coefficients.extend((1..threshold).map(|_| random_scalar(rng)));

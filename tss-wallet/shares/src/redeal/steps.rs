@@ -272,6 +272,10 @@ impl Redeal {
 
     fn after_echo(&mut self, mut made: Made, pairs: Option<PairSetup<Answered>>) -> Result<Vec<Outgoing>, DkgError> {
         self.rounds.compare()?;
+        // A member that leaves need not check: the certificate takes every holder's signature.
+        if let Some(share) = &made.share {
+            crate::keys::degree::check(share.public(), share.imported())?;
+        }
         let received = self.take_pair_messages()?;
         if let (Some(share), Some(pairs)) = (&mut made.share, pairs) {
             *share = Arc::new(
