@@ -12,7 +12,6 @@ use std::sync::{Arc, Weak};
 
 use bitcoin::Network;
 use keyless_p2p::cosigners::Carrier;
-use keyless_signer::state::payments::deferred::DeferredTransactions;
 use parking_lot::Mutex;
 use tss_wallet::MemberId;
 
@@ -29,6 +28,7 @@ use crate::session::table::Sessions;
 use crate::share::membership::changes::Changes;
 use crate::share::membership::join_approvals::JoinApprovals;
 use crate::share::membership::latest_approvals::LatestRequests;
+use crate::share::payments::deferred::DeferredTransactions;
 use crate::share::registry::Shares;
 use crate::timeouts::{STOP_POLL, STOP_TIMEOUT};
 

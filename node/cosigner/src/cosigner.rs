@@ -6,7 +6,6 @@ use bitcoin::{BlockHash, Network};
 use keyless_p2p::cosigners::{Carrier, Events};
 use keyless_signer::policy::approvals::AnswerError;
 use keyless_signer::schema::approval::{Answer, Approval};
-use keyless_signer::state::payments::deferred::DeferredTransactions;
 use parking_lot::Mutex;
 use tokio::task::AbortHandle;
 use tss_wallet::{MemberId, SessionId, SigningIdentity, WalletId};
@@ -30,6 +29,7 @@ use crate::share::epoch::EpochState;
 use crate::share::membership::changes::Changes;
 use crate::share::membership::journal::JournalFile;
 use crate::share::membership::latest_approvals::LatestRequests;
+use crate::share::payments::deferred::DeferredTransactions;
 use crate::share::registry::Shares;
 use crate::wire::{Message, SessionHeader};
 

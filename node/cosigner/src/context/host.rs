@@ -5,7 +5,6 @@ use std::sync::{Arc, OnceLock, Weak};
 use async_trait::async_trait;
 use bitcoin::secp256k1::PublicKey;
 use bitcoin::{Block, BlockHash, OutPoint, Transaction, Txid};
-use keyless_signer::state::payments::deferred::Awaited;
 use keyless_signer::wire::idempotency::PaymentClaim;
 use tss_wallet::keys::ImportRecord;
 use tss_wallet::{MemberId, WalletDb, WalletId};
@@ -13,6 +12,7 @@ use tss_wallet::{MemberId, WalletDb, WalletId};
 use crate::error::QuorumError;
 use crate::share::epoch::EpochState;
 use crate::share::membership::changes::Goal;
+use crate::share::payments::deferred::Awaited;
 use crate::wire::idempotency::RelatedPayment;
 use crate::wire::{AddressLabel, LeaseRange};
 

@@ -6,7 +6,6 @@
 use std::borrow::Borrow;
 use std::sync::Weak;
 
-use keyless_signer::state::payments::deferred::DeferredTransactions;
 use parking_lot::Mutex;
 use tss_wallet::MemberId;
 
@@ -22,6 +21,7 @@ use crate::session::table::{SessionInfo, SessionKind, Sessions};
 use crate::share::membership::changes::Changes;
 use crate::share::membership::join_approvals::JoinApprovals;
 use crate::share::membership::latest_approvals::LatestRequests;
+use crate::share::payments::deferred::DeferredTransactions;
 use crate::share::registry::Shares;
 use crate::wire::{NO_WALLET, SessionHeader};
 

@@ -8,7 +8,6 @@ pub mod payments;
 use bitcoin::Transaction;
 use bitcoin::consensus::encode::{deserialize, serialize};
 use keyless_signer::schema::rows;
-use keyless_signer::state::payments::deferred::{Awaited, DeferredTransactions, Relayed};
 use parking_lot::Mutex;
 use tss_wallet::MemberId;
 
@@ -19,6 +18,7 @@ use crate::env::{Instant, sleep};
 use crate::protocol::{address_lease, older_members, replication, rollback, suspension};
 use crate::session::messenger::Messenger;
 use crate::share::epoch::EpochState;
+use crate::share::payments::deferred::{Awaited, DeferredTransactions, Relayed};
 use crate::share::registry::Shares;
 use crate::share::replication::exchange::Contact;
 use crate::timeouts::{FACT_LOOKUP, FACT_PUSH_INTERVAL};

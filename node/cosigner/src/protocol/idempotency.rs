@@ -17,7 +17,6 @@ use bitcoin::{OutPoint, Txid};
 use keyless_signer::error::state::StateError;
 use keyless_signer::gate::idempotency::check_consistent;
 use keyless_signer::schema::approval::OPEN_SECONDS;
-use keyless_signer::state::payments::reservations::keys::KeyReservations;
 use keyless_signer::validate::checked::Checked;
 use keyless_signer::wire::idempotency::{PaymentClaim, digest};
 use keyless_signer::wire::refusal::Refusal;
@@ -37,6 +36,7 @@ use crate::session::channel::Session;
 use crate::session::gather::{Gather, Reply};
 use crate::session::table::SessionKind;
 use crate::share::epoch::EpochState;
+use crate::share::payments::reservations::keys::KeyReservations;
 use crate::share::registry::Shares;
 use crate::timeouts::{KEY_LEASE_REPLY, Timeout};
 use crate::wire::idempotency::{KeyAnswer, KeyRequest, KeyUse};
@@ -344,10 +344,10 @@ impl Drop for KeyLease<'_> {
 #[cfg(test)]
 mod tests {
     use bitcoin::hashes::Hash;
-    use keyless_signer::state::payments::reservations::keys::MAX_HELD_PER_MEMBER;
     use tss_wallet::SessionId;
 
     use super::*;
+    use crate::share::payments::reservations::keys::MAX_HELD_PER_MEMBER;
 
     const ONE: MemberId = MemberId([1; 32]);
     const TWO: MemberId = MemberId([2; 32]);

@@ -10,7 +10,6 @@
 use std::collections::HashSet;
 
 use bitcoin::{OutPoint, Transaction, Txid};
-use keyless_signer::state::payments::reservations::coins::ReservedCoins;
 use keyless_signer::validate::checked::Checked;
 use keyless_signer::wire::refusal::Refusal;
 use tss_wallet::MemberId;
@@ -21,6 +20,7 @@ use crate::context::parts::Signer;
 use crate::env::Chain;
 use crate::protocol::gossip;
 use crate::share::epoch::EpochState;
+use crate::share::payments::reservations::coins::ReservedCoins;
 
 /// Reserves a payment's coins for its coordinator, unless another payment spends one of them.
 pub(crate) fn reserve(

@@ -8,12 +8,12 @@ use bitcoin::hashes::Hash;
 use bitcoin::hex::FromHex;
 use bitcoin::{Amount, OutPoint, ScriptBuf, Transaction, TxIn, TxOut, Txid, absolute, transaction};
 use keyless_cosigner::env::Chain;
+use keyless_cosigner::share::payments::reservations::coins::ReservedCoins;
 use keyless_cosigner::wire::Message;
 use keyless_rpc::wallet::backend::{
     BumpRequest, FeeChoice, FeeRate, PendingApproval, UnspentFilter, WalletHandle, Wallets,
 };
 use keyless_signer::policy::approvals::MAX_OPEN_PER_ASKER;
-use keyless_signer::state::payments::reservations::coins::ReservedCoins;
 use keyless_signer::wire::refusal::Refusal;
 use keyless_sim::assert_cause;
 use keyless_sim::chain::FakeChain;

@@ -11,11 +11,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bitcoin::{OutPoint, Txid};
-use keyless_signer::state::payments::reservations::Wait;
 use parking_lot::Mutex;
 use tss_wallet::MemberId;
 
 use crate::env::Instant;
+use crate::share::payments::reservations::Wait;
 use crate::timeouts::{
     COIN_RESERVED_AFTER_SIGNING, COIN_RESERVED_WHILE_SIGNING, COIN_WAIT, COIN_WAIT_PER_COIN, COIN_WAIT_ROUND_TRIPS,
     COIN_WAITER_TTL, MAX_COIN_WAIT,

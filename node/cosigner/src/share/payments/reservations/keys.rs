@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use bitcoin::Txid;
 use keyless_signer::schema::approval::OPEN_SECONDS_UNATTENDED;
-use keyless_signer::state::payments::reservations::Wait;
 use tss_wallet::{MemberId, SessionId};
 
 use crate::env::Instant;
+use crate::share::payments::reservations::Wait;
 use crate::timeouts::KEY_WAITER_TTL;
 use crate::wire::idempotency::KeyRequest;
 
