@@ -4,6 +4,7 @@
 //! and fresh processes for each group of rows. An earlier release may be a third side.
 
 mod report;
+mod service;
 pub mod side;
 
 use std::path::{Path, PathBuf};
@@ -20,8 +21,19 @@ use crate::live::{COINS, Live, foreign, type_name};
 use crate::stats::ms;
 use crate::{SCHEMES, cpu};
 
-const ROWS: [&str; 9] =
-    ["create", "create-embedded", "refresh", "create-8-of-15", "sign-100", "sign-140", "sign-1400", "send", "backup"];
+const ROWS: [&str; 11] = [
+    "create",
+    "create-embedded",
+    "refresh",
+    "create-8-of-15",
+    "sign-100",
+    "sign-140",
+    "sign-1400",
+    "send",
+    "send-keyed",
+    "send-parallel",
+    "backup",
+];
 const CEREMONY_RUNS: usize = 7;
 const SEND_RUNS: usize = 41;
 /// Runs of the rows that take seconds.
@@ -139,6 +151,7 @@ pub fn run(selection: &Selection, programs: &Programs, bitcoind: &Bitcoind) -> b
     if selection.has("backup") {
         bench.backup();
     }
+    bench.service_payments(selection);
     let growth: Vec<String> = selection.types.iter().filter_map(|kind| bench.spend(selection, *kind)).collect();
     growth.iter().for_each(|line| println!("\n{line}"));
     bench.report.finish()
