@@ -12,11 +12,14 @@ use crate::wire::course::Ending;
 pub enum State {
     /// No operator has been asked. The request ends with its process.
     Running {
+        /// Other members may complete the transaction.
         is_released: bool,
     },
     /// An operator has been asked. The request stays open until the Unix time `expires`.
     Waiting {
+        /// The deadline.
         expires: u64,
+        /// Other members may complete the transaction.
         is_released: bool,
         /// The rejection that stands. It is not stored, because the replicated answers supply it after a restart.
         #[serde(skip)]
@@ -24,6 +27,7 @@ pub enum State {
     },
     /// Stopped, but other members may complete the transaction.
     Unsettled(Ending),
+    /// Over, and nothing is left to settle.
     Ended(Ending),
 }
 
@@ -32,6 +36,7 @@ pub enum State {
 pub enum Event {
     /// An operator is asked.
     Wait {
+        /// The deadline, in Unix time.
         expires: u64,
     },
     /// The asker's partial signature is about to leave it.
@@ -46,12 +51,15 @@ pub enum Event {
     Restart,
     /// The transaction cannot confirm: a block has spent one of its coins, or none was ever selected.
     Conflict,
+    /// The request stops for this reason.
     End(Ending),
 }
 
 impl State {
+    /// The state in which every request starts.
     pub const NEW: Self = Self::Running { is_released: false };
 
+    /// A waiting request that nobody has rejected.
     pub const fn waiting(expires: u64, is_released: bool) -> Self {
         Self::Waiting { expires, is_released, rejection: None }
     }
@@ -111,6 +119,7 @@ impl State {
         self.ending().filter(|ending| matches!(ending, Ending::Rejected(_) | Ending::Aborted | Ending::Expired))
     }
 
+    /// Whether an operator has been asked, and the request is still open.
     pub const fn is_waiting(&self) -> bool {
         matches!(self, Self::Waiting { .. })
     }

@@ -13,6 +13,7 @@ pub async fn scope<T>(user: Option<String>, work: impl Future<Output = T>) -> T 
     USER.scope(user.as_deref().map(user_name), work).await
 }
 
+/// The user of the current task, if it works for one.
 pub fn user() -> Option<String> {
     USER.try_with(Option::clone).ok().flatten()
 }

@@ -10,20 +10,26 @@ use tss_wallet::wallet::engine::ScriptEngine;
 /// A block of the active chain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BlockRef {
+    /// The block's hash.
     pub hash: BlockHash,
+    /// Its height.
     pub height: u32,
 }
 
 /// Header data and chain status of a known block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BlockFacts {
+    /// The block's hash.
     pub hash: BlockHash,
+    /// The hash of the previous block.
     pub parent: BlockHash,
+    /// Its height.
     pub height: u32,
     /// Header time, seconds.
     pub time: u32,
     /// Median time past, seconds.
     pub median_time: u32,
+    /// False for a block of a stale branch.
     pub in_active_chain: bool,
 }
 
@@ -35,6 +41,7 @@ pub struct MempoolRefusal(pub String);
 /// Identifies a state of the chain and mempool. Test acceptance gives the same result while this value is unchanged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PoolMark {
+    /// The hash of the last block.
     pub tip: BlockHash,
     /// Increases with every mempool change except those caused by blocks.
     pub sequence: u64,
@@ -55,6 +62,7 @@ pub enum Tested {
 
 /// The node's chain and mempool.
 pub trait Chain: Send + Sync + 'static {
+    /// The network that the node runs on.
     fn network(&self) -> Network;
 
     /// Hash of the genesis block, used to distinguish chains.
@@ -63,21 +71,25 @@ pub trait Chain: Send + Sync + 'static {
     /// Seconds since the Unix epoch; follows mock time.
     fn now(&self) -> u64;
 
+    /// The last block of the active chain.
     fn tip(&self) -> BlockRef;
 
     /// Core's descriptor, PSBT and script satisfaction code.
     fn scripts(&self) -> Arc<dyn ScriptEngine>;
 
+    /// Whether the node is still catching up with the chain.
     fn is_initial_block_download(&self) -> bool;
 
     /// The block at `height` on the active chain.
     fn active_hash(&self, height: u32) -> Option<BlockHash>;
 
+    /// `None` for a block that this node does not know.
     fn block_facts(&self, hash: &BlockHash) -> Option<BlockFacts>;
 
     /// An unspent output of the chain, or an output of the mempool (spent there or not).
     fn output(&self, outpoint: &OutPoint) -> Option<TxOut>;
 
+    /// The transaction with this txid, if the mempool has it.
     fn mempool_transaction(&self, txid: &Txid) -> Option<Transaction>;
 
     /// The transaction in the mempool that spends a coin.

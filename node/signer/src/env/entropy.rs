@@ -21,6 +21,7 @@ pub fn bytes<const N: usize>() -> [u8; N] {
     bytes
 }
 
+/// A uniformly random number.
 pub fn number() -> u64 {
     u64::from_le_bytes(bytes())
 }

@@ -12,12 +12,15 @@ pub enum RejectCode {
     NonFinal,
     /// A relative lock time has not passed.
     SequenceLocked,
+    /// An input is unknown or spent.
     MissingInputs,
+    /// It spends a coinbase output too early.
     ImmatureCoinbase,
     /// It pays less than a full mempool asks.
     BelowMempoolFee,
     /// It pays less than `-minrelaytxfee`.
     BelowRelayFee,
+    /// Any code that needs no special treatment.
     Other,
 }
 

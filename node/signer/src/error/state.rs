@@ -10,22 +10,38 @@ use tss_wallet::{WalletDb, WalletId};
 /// Why a share could not be opened or a commitment could not be stored.
 #[derive(Debug, thiserror::Error)]
 pub enum StateError {
+    /// The database has failed.
     #[error(transparent)]
     Store(#[from] StoreError),
+    /// The share's rows could not be read or written.
     #[error(transparent)]
     Share(#[from] tss_wallet::store::ShareStoreError),
+    /// The sealing key is unavailable or wrong.
     #[error(transparent)]
     Seal(#[from] tss_wallet::seal::SealError),
+    /// A file could not be read or written.
     #[error("{path}: {error}")]
-    Io { path: PathBuf, error: std::io::Error },
+    Io {
+        /// The file or directory.
+        path: PathBuf,
+        /// The system's error.
+        error: std::io::Error },
+    /// The wallet at this path is damaged in the given way.
     #[error("the wallet in {0} is damaged: {1}. {next}", next = crate::error::state::RECOVERY)]
     Damaged(PathBuf, &'static str),
+    /// The policy enforcer's rows in this database are unusable.
     #[error("the wallet in {0} is damaged: {1}. {next}", next = crate::error::state::RECOVERY)]
     Guard(PathBuf, GuardError),
+    /// A row does not decode.
     #[error("{0}. {next}", next = crate::error::state::RECOVERY)]
     Row(#[from] crate::error::state::UnreadableRow),
+    /// Another copy of the same share is open.
     #[error("it is a copy of the wallet \"{name}\", whose share is in use")]
-    CopyInUse { wallet: WalletId, name: String },
+    CopyInUse {
+        /// The ID of both copies.
+        wallet: WalletId,
+        /// The name of the open copy.
+        name: String },
 }
 
 impl StateError {
@@ -38,22 +54,28 @@ impl StateError {
 /// Why the policy enforcer's state cannot be read or written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum GuardError {
+    /// A row of the policy does not decode.
     #[error("the signing policy cannot be read")]
     Policy,
+    /// A reservation does not decode.
     #[error("the record of signed requests cannot be read")]
     Book,
+    /// The audit log lacks an entry, or its hash chain is broken.
     #[error("the audit log is damaged: {0}")]
     Audit(#[from] AuditError),
+    /// A stored question does not decode.
     #[error("an approval cannot be read")]
     Approval,
+    /// The signing counter does not decode.
     #[error("the signing counter cannot be read")]
     Fence,
+    /// A row could not be encoded.
     #[error("it cannot be written")]
     Encode,
 }
 
 /// Recovery instructions for the operator of a damaged wallet.
-pub const RECOVERY: &str = tss_wallet::store::DAMAGE_REMEDY;
+pub(crate) const RECOVERY: &str = tss_wallet::store::DAMAGE_REMEDY;
 
 /// A row whose bytes do not decode.
 #[derive(Debug, thiserror::Error)]

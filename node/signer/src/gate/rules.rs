@@ -105,6 +105,7 @@ pub(super) fn note_second_payment(node: &dyn Node, signer: &EpochSigner, checked
     }
 }
 
+/// The member on which the request was made: the coordinator, unless that acts as a delegate.
 pub fn origin_of(asking: &Requester) -> MemberId {
     asking.provenance.origin.unwrap_or(asking.coordinator)
 }

@@ -21,12 +21,16 @@ use crate::validate::summary::{Requester, entry};
 /// Why no coins may move to a wallet.
 #[derive(Debug, thiserror::Error)]
 pub enum UnfitSuccessor {
+    /// It has a successor of its own.
     #[error("it is retired itself")]
     Retired,
+    /// Its quorum has continued without this member.
     #[error("this member was removed from it")]
     Removed,
+    /// A threshold of its former members has left.
     #[error("{} former members can sign for it with their old shares", .0.members.len())]
     Exposed(Departed),
+    /// Its former rosters cannot be read.
     #[error(transparent)]
     Unreadable(#[from] StateError),
 }

@@ -61,6 +61,7 @@ pub(crate) struct Pairs<B> {
 }
 
 impl<'a> Pairs<WalletBans<'a>> {
+    /// The pairs of this member with each other signer of a session.
     pub fn of(node: &'a dyn Node, signer: Arc<EpochSigner>, params: &AnyKeyParams) -> Self {
         let mut locks = BTreeMap::new();
         if count_ecdsa(&params.items) > 0 {

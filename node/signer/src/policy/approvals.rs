@@ -27,6 +27,7 @@ pub(crate) const KEEP_SECONDS: u64 = 24 * 60 * 60;
 /// The state of an approval request after it was submitted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Asked {
+    /// When the question expires, in Unix time.
     pub expires: u64,
     /// Whether this submission opened the request.
     pub opened: bool,
@@ -35,6 +36,7 @@ pub struct Asked {
 /// The state of an approval request for a roster change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum OperatorReply {
+    /// An approval, or the reason for a rejection.
     Answered(Result<(), String>),
     /// The operator has not answered yet.
     Waits(Asked),
@@ -44,7 +46,9 @@ pub enum OperatorReply {
 
 /// Why the stored approval requests could not be read.
 pub enum OpenError {
+    /// The database has failed.
     Store(StoreError),
+    /// A row does not decode.
     Damaged,
 }
 
@@ -61,6 +65,7 @@ pub(crate) struct LastAsked {
 /// All approval requests of one wallet.
 #[derive(Debug)]
 pub struct Approvals {
+    /// The questions by request id, answered or not.
     pub all: BTreeMap<[u8; 32], Approval>,
     pub(crate) last_asked: BTreeMap<[u8; 32], LastAsked>,
     /// The rejections that each user's latest listing of a request has shown, since process start.
@@ -77,12 +82,16 @@ impl Default for Approvals {
 /// Why the operator's answer was not accepted.
 #[derive(Debug, thiserror::Error)]
 pub enum AnswerError {
+    /// There is no such question, it was withdrawn, or it already has this answer.
     #[error("no such request is waiting for an approval")]
     Unknown,
+    /// The question's deadline has passed.
     #[error("the request has expired")]
     Expired,
+    /// `distinct_approver` bars this user, who made the request.
     #[error("the user \"{0}\" made this request, and this member's policy needs another user to approve it")]
     OwnRequest(String),
+    /// The answer could not be stored.
     #[error(transparent)]
     Holding(#[from] StateError),
 }
@@ -92,6 +101,7 @@ pub(crate) fn row_key(request: &[u8; 32]) -> Vec<u8> {
 }
 
 impl Approvals {
+    /// Loads every question. An unreadable row is an error, because it may hold a rejection.
     pub fn open(db: &WalletDb) -> Result<Self, OpenError> {
         let mut all = BTreeMap::new();
         for (key, value) in db.rows_with_prefix(Family::Claims, APPROVAL_PREFIX).map_err(OpenError::Store)? {
@@ -204,6 +214,7 @@ fn as_result(answer: &Answer) -> Result<(), String> {
 }
 
 impl Approvals {
+    /// The open questions that are neither abandoned nor withdrawn.
     pub fn unanswered(&self, now: u64) -> Vec<([u8; 32], Approval)> {
         let open =
             self.all.iter().filter(|(request, row)| self.is_wanted(request, row, now) && !self.is_withdrawn(request));

@@ -24,27 +24,36 @@ pub const MAX_DESCRIPTORS: usize = 16;
 /// Why a descriptor cannot be registered. No message repeats it, because it may hold a private key.
 #[derive(Debug, thiserror::Error)]
 pub enum DescriptorError {
+    /// Core cannot parse it, for this reason.
     #[error("Core cannot read it ({0}). Check it with getdescriptorinfo, which also gives its checksum")]
     Unreadable(String),
+    /// It contains a private key.
     #[error("it has a private key. Use its public form, and treat that key as exposed")]
     PrivateKey,
+    /// It does not have exactly two ranged branches.
     #[error("it needs a receiving and a change branch of addresses. End each extended key with /<0;1>/*")]
     Branches,
+    /// Its scripts cannot be derived from public keys.
     #[error("it has a hardened step after a public key, which only that key's owner can derive")]
     Hardened,
+    /// No key of this wallet is in it.
     #[error(
         "it contains no key of this wallet. Copy one from listdescriptors with its origin, and end it with /<0;1>/*"
     )]
     NoOwnKey,
+    /// The wallet's key is inside `musig()`.
     #[error("it has this wallet's key in musig(), for which the quorum cannot sign. Use multi_a() in a script path")]
     Musig,
+    /// The wallet's key has an origin or branch for which the quorum cannot sign.
     #[error(
         "it has this wallet's key on other branches than /<0;1>/*, or without its origin, and the quorum cannot sign there. \
          Copy the key from listdescriptors, and use the key of a second wallet for a further path"
     )]
     OtherBranch,
+    /// A multisig lists one key twice.
     #[error("it lists one key twice in a multisig, so fewer signers are enough than it says. Use distinct keys")]
     RepeatedKey,
+    /// A key would sign by the other scheme, which the policy forbids.
     #[error(
         "cross_scheme: false forbids signing with that key in it. Use the key of the wallet's tr() descriptor in taproot, and \
          that of wpkh() elsewhere"
@@ -141,6 +150,7 @@ pub fn are_same(one: &str, other: &str) -> bool {
 
 /// The scripts of one registered descriptor.
 pub struct Registered {
+    /// The descriptor as the policy spells it.
     pub text: String,
     /// Whether each is of the change branch.
     scripts: HashMap<ScriptBuf, bool>,
@@ -156,10 +166,12 @@ impl Registered {
         Ok(Self { text: text.to_owned(), scripts })
     }
 
+    /// Whether a script is on either branch, within the fixed range.
     pub fn contains(&self, script: &Script) -> bool {
         self.scripts.contains_key(script)
     }
 
+    /// Whether a script is on the change branch, within the fixed range.
     pub fn is_change(&self, script: &Script) -> bool {
         self.scripts.get(script) == Some(&true)
     }

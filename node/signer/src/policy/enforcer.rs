@@ -57,6 +57,7 @@ use crate::wire::refusal::Refusal;
 pub enum Decision {
     /// Sign the request. `logged` says whether its details are in the audit log.
     Sign {
+        /// False if the log's rate limit has held the entry back.
         logged: bool,
     },
     /// Wait for operator approval.
@@ -67,6 +68,7 @@ pub enum Decision {
     Crowded,
     /// Sign a request that was signed and logged before. The audit log only counts this repetition.
     Repeated,
+    /// The policy or the operator refuses.
     Refuse(Denial),
 }
 
@@ -117,6 +119,7 @@ pub struct PolicyEnforcer {
     descriptors: DescriptorCache,
 }
 
+/// The database key of a request's reservation.
 pub fn spend_key(request: &[u8; 32]) -> Vec<u8> {
     [SPEND_PREFIX, request.as_slice()].concat()
 }
@@ -192,6 +195,7 @@ impl PolicyEnforcer {
         StateError::Guard(PathBuf::from(self.db.path()), error)
     }
 
+    /// The policy in force and its version, without its further settings.
     pub fn policy(&self) -> VersionedPolicy {
         self.state().versioned()
     }
@@ -222,7 +226,7 @@ impl PolicyEnforcer {
     }
 
     /// Whether the policy requires this member's mempool to accept a transaction before it is signed.
-    pub fn wants_acceptance(&self) -> bool {
+    pub(crate) fn wants_acceptance(&self) -> bool {
         self.state().policy.as_ref().is_some_and(|full| full.policy.test_acceptance)
     }
 
@@ -232,11 +236,12 @@ impl PolicyEnforcer {
     }
 
     /// Applies the policy's `cross_scheme` to a request's first input that a generated key would sign by the other scheme.
-    pub fn check_schemes(&self, crossing: Option<u32>) -> Result<(), Refusal> {
+    pub(crate) fn check_schemes(&self, crossing: Option<u32>) -> Result<(), Refusal> {
         let setting = self.state().policy.as_ref().map(|full| full.restrictions.cross_scheme).unwrap_or_default();
         setting.check(crossing).map_err(Refusal::Policy)
     }
 
+    /// The registered descriptors, as the policy spells them.
     pub fn descriptor_texts(&self) -> Vec<String> {
         self.state().policy.as_ref().map(|full| full.extensions.descriptors.clone()).unwrap_or_default()
     }
@@ -392,7 +397,7 @@ impl PolicyEnforcer {
     }
 
     /// Makes the decisions up to `count` durable, unless they already are.
-    pub fn sync_up_to(&self, count: u64) -> Result<(), StateError> {
+    pub(crate) fn sync_up_to(&self, count: u64) -> Result<(), StateError> {
         if self.synced_count() < count { self.sync() } else { Ok(()) }
     }
 
@@ -446,6 +451,7 @@ impl PolicyEnforcer {
         Ok(())
     }
 
+    /// The length and the last hash of the audit log.
     pub fn head(&self) -> Head {
         self.state().head
     }

@@ -10,9 +10,13 @@ use crate::wire::facts::{Fact, Topic};
 /// A fact's value, with its id, author and time.
 #[derive(Debug, Clone)]
 pub struct Published<T> {
+    /// The last part of the fact's subject, usually a request id.
     pub id: [u8; 32],
+    /// The member that signed the fact.
     pub author: MemberId,
+    /// Unix time, by the author's clock.
     pub time: u64,
+    /// The author's claim.
     pub value: T,
 }
 

@@ -17,7 +17,9 @@ use crate::wire::warnings::{Report, RetiredFor};
 
 /// A wallet that came before or after another, directly or through further ones.
 pub struct Relative<S> {
+    /// This member's state of that wallet.
     pub share_state: Arc<S>,
+    /// Whether it came before the other wallet.
     pub is_predecessor: bool,
 }
 

@@ -18,17 +18,24 @@ use crate::wire::course::{
 };
 use crate::wire::refusal::peer_name;
 
+/// One member's published request, with its sizes and text bounded.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Record {
+    /// The request id.
     pub id: [u8; 32],
+    /// The member that made and published the request.
     pub asker: MemberId,
+    /// What the asker wants.
     pub matter: Matter,
     /// The first coins that a payment spends. Members of 0.2.0 name none.
     pub inputs: Vec<OutPoint>,
+    /// Where the request stands.
     pub state: State,
     /// Unix times, by the asker's clock.
     pub asked: u64,
+    /// The deadline, in Unix time.
     pub expires: u64,
+    /// When the state last changed, in Unix time.
     pub changed: u64,
     /// The asker goes on with the request after a restart.
     pub is_stored: bool,
@@ -39,13 +46,17 @@ pub struct Record {
 /// An operator's answer, as its member reports it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GivenAnswer {
+    /// The member whose operator answered.
     pub member: MemberId,
+    /// The RPC user who answered.
     pub user: Option<String>,
+    /// Unix time, by that member's clock.
     pub time: u64,
     /// The reason, or `None` for an approval.
     pub rejection: Option<String>,
 }
 
+/// Makes another member's text safe to show: escapes control characters, and bounds the length.
 pub fn clean(reason: &mut String) {
     *reason = escape_controls(reason).chars().take(MAX_REASON).collect();
 }
@@ -164,6 +175,7 @@ pub fn under_key(signer: &EpochSigner, name: &[u8; 32]) -> Vec<Record> {
     heeded.filter_map(|entry| payment_of(signer, &entry.value, &entry.author)).collect()
 }
 
+/// Every member's published requests for a change of shares.
 pub fn changes(signer: &EpochSigner) -> Vec<Record> {
     let mut all: Vec<Record> = read(signer, CHANGE, None).into_iter().map(Record::of).collect();
     all.retain(|record| record.payment().is_none());
@@ -190,6 +202,7 @@ pub fn heeded_rejections(signer: &EpochSigner, request: &[u8; 32]) -> Vec<GivenA
     rejections
 }
 
+/// Whether a member's word counts: it is in the roster, and neither suspended here nor removed.
 pub fn is_heeded(signer: &EpochSigner, member: &MemberId) -> bool {
     signer.index_of(member).is_some() && !signer.excluded().contains(member)
 }

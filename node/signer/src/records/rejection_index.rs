@@ -18,6 +18,7 @@ pub fn oldest_counted(now: u64) -> u64 {
     now.saturating_sub(OPEN_SECONDS_UNATTENDED + KEEP_SECONDS - 1)
 }
 
+/// An invoice in the form that the index stores.
 pub fn rows_of(invoice: &Invoice) -> RejectedRows {
     let (scripts, paid) = invoice.payments().map(|(script, amount)| (script.to_owned(), amount)).unzip();
     RejectedRows { amounts: Amounts { paid, fee: invoice.fee() }, scripts }

@@ -27,11 +27,20 @@ const MAX_EARLIER: usize = 16;
 
 /// What a request asks to sign.
 pub enum Subject {
-    Payment { txid: Option<Txid>, invoice: Invoice, inputs: Vec<OutPoint> },
+    /// A transaction.
+    Payment {
+        /// Its unsigned txid.
+        txid: Option<Txid>,
+        /// What it pays.
+        invoice: Invoice,
+        /// The coins that it spends.
+        inputs: Vec<OutPoint> },
+    /// A message with this text.
     Message(Option<String>),
 }
 
 impl Subject {
+    /// What a stored question asks to sign.
     pub fn of_question(question: &Approval) -> Self {
         if question.txid.is_none() {
             return Self::Message(Some(question.text.clone()));
@@ -60,13 +69,16 @@ impl Subject {
 /// One operator's rejection of one request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Rejection {
+    /// The id of the rejected request.
     pub request: [u8; 32],
+    /// Who rejected it, when and why.
     pub answer: GivenAnswer,
     /// A suspended member must not be able to stop the payments that rules sign.
     pub is_heeded: bool,
 }
 
 impl Rejection {
+    /// This rejection as a reason to ask the operator.
     pub fn concern(&self) -> Concern {
         let reason = self.answer.rejection.clone().unwrap_or_default();
         Concern::RejectedBy { request: self.request, member: self.answer.member, reason }
@@ -188,6 +200,7 @@ pub(crate) struct Approvals {
 }
 
 impl Approvals {
+    /// Finds them among the recent questions.
     pub fn read(signer: &EpochSigner, request: &[u8; 32], subject: &Subject, now: u64) -> Self {
         let is_approved = |row: &Approval| row.answer == Some(Answer::Approved) && subject.is_version_of(row);
         let mut rows = signer.enforcer().recent_questions(now, is_approved);

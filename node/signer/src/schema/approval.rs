@@ -23,13 +23,16 @@ pub const OPEN_SECONDS_UNATTENDED: u64 = 24 * 60 * 60;
 pub struct Payment {
     /// The recipient's output script.
     pub script: Vec<u8>,
+    /// The amount, in satoshis.
     pub sat: u64,
 }
 
 /// The operator's decision.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Answer {
+    /// The operator agrees, knowing the question's concerns.
     Approved,
+    /// The operator refuses, for this reason.
     Rejected(String),
 }
 
@@ -39,28 +42,39 @@ pub const KEY_IMPORT_RULE: &str = "key import";
 /// What a request about a wallet's members is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Purpose {
+    /// Generating a wallet's keys.
     NewWallet,
     /// This node is to hold a share of an existing wallet.
     TakeShare,
+    /// New shares for the same members and threshold.
     Refresh,
+    /// Other members, or another threshold.
     Reshare,
+    /// A new share for a member that lacks a usable one.
     Repair,
+    /// One member takes the place of another.
     Replace,
 }
 
 /// A wallet's members and threshold before and after the change that a request is for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Membership {
+    /// The kind of change.
     pub purpose: Purpose,
+    /// The wallet's name.
     pub wallet: String,
     /// `None` for a new wallet.
     pub old_threshold: Option<u8>,
+    /// Empty for a new wallet.
     pub old_members: Vec<MemberId>,
+    /// The threshold after the change.
     pub threshold: u8,
+    /// The members after the change.
     pub members: Vec<MemberId>,
 }
 
 impl Membership {
+    /// Describes the change from `old`, which a new wallet lacks, to `next`.
     pub fn new(purpose: Purpose, wallet: &str, old: Option<&Roster>, next: &Roster) -> Self {
         Self {
             purpose,
@@ -72,17 +86,19 @@ impl Membership {
         }
     }
 
+    /// The members that the change adds.
     pub fn joins(&self) -> impl Iterator<Item = &MemberId> {
         self.members.iter().filter(|member| !self.old_members.contains(member))
     }
 
+    /// The members that the change removes.
     pub fn leaves(&self) -> impl Iterator<Item = &MemberId> {
         self.old_members.iter().filter(|member| !self.members.contains(member))
     }
 }
 
 /// The most users that one request remembers as having asked for it.
-pub const MAX_ASKING_USERS: usize = 16;
+pub(crate) const MAX_ASKING_USERS: usize = 16;
 
 /// Starts the users in a stored row. It is no [`Purpose`], so earlier releases skip what follows.
 const USERS_TAG: u8 = 0x7f;
@@ -110,17 +126,32 @@ impl Users {
 /// A reason to ask the operator other than a rule. An approval covers only the concerns that were shown with it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Concern {
+    /// The policy has an objection that the operator may overrule.
     #[error("{0}")]
     Policy(Denial),
     /// A rejection whose author is unknown: the coordinator reports it, or 0.3.0 has stored it.
     #[error("{}", rejection_text(.reason))]
-    Rejected { request: [u8; 32], reason: String },
+    Rejected {
+        /// The id of the rejected request.
+        request: [u8; 32],
+        /// Empty if it is unknown.
+        reason: String },
+    /// The transaction could confirm beside another version of its payment.
     #[error("it does not conflict with every version of this payment, so the recipient may be paid twice")]
     PaysTwice,
+    /// This member asked first, and has withdrawn the request or is excluded.
     #[error("{} asked for it first, and has withdrawn it or is suspended", peer_name(.0))]
     TakenOver(MemberId),
+    /// A known member's operator has rejected this payment.
     #[error("{}", rejection_text(.reason))]
-    RejectedBy { request: [u8; 32], member: MemberId, reason: String },
+    RejectedBy {
+        /// The id of the rejected request.
+        request: [u8; 32],
+        /// The member whose operator rejected it.
+        member: MemberId,
+        /// That operator's reason.
+        reason: String },
+    /// Writes were lost, so a stricter policy may have been lost too.
     #[error(
         "this member has lost recent changes, so its policy may be outdated; check it with getsigningpolicy, and confirm or \
          correct it with setsigningpolicy"
@@ -166,15 +197,19 @@ pub struct Details {
 pub struct Approval {
     /// The member that made the request.
     pub coordinator: MemberId,
+    /// The unsigned txid, if the request is for a transaction.
     pub txid: Option<Txid>,
     /// The transaction without its signatures, in consensus encoding.
     pub transaction: Vec<u8>,
     /// The text of the message to sign. `signer` is the script of the signing address.
     pub text: String,
+    /// The script of the address that signs a message.
     pub signer: Option<Vec<u8>>,
+    /// The outputs that are not verified change.
     pub payments: Vec<Payment>,
     /// Verified change, in satoshis.
     pub change_sat: u64,
+    /// `None` unless every input's amount is certain.
     pub fee_sat: Option<u64>,
     /// Members that had already agreed when the request arrived.
     pub agreed: Vec<MemberId>,
@@ -182,7 +217,9 @@ pub struct Approval {
     pub rule: String,
     /// When the request was made, in Unix seconds.
     pub asked: u64,
+    /// When the question and its answer stop counting, in Unix seconds.
     pub expires: u64,
+    /// `None` until the operator answers.
     pub answer: Option<Answer>,
     /// Stored after the other fields, where earlier versions ignore it.
     #[serde(skip)]
@@ -240,6 +277,7 @@ impl Approval {
         }
     }
 
+    /// The payments as scripts and amounts.
     pub fn recipients(&self) -> Vec<(ScriptBuf, Amount)> {
         self.payments.iter().map(|paid| (paid.script.clone().into(), Amount::from_sat(paid.sat))).collect()
     }
@@ -259,6 +297,7 @@ impl Approval {
         Some(Version { inputs, recipients: self.recipients(), is_loose })
     }
 
+    /// Encodes the row. Newer fields come last, where earlier releases ignore them.
     pub fn to_row(&self) -> Result<Vec<u8>, GuardError> {
         match &self.membership {
             Some(membership) => encode(&(self, membership)),
@@ -271,6 +310,7 @@ impl Approval {
         }
     }
 
+    /// Decodes the row of any release. `None` if it is damaged.
     pub fn from_row(row: &[u8]) -> Option<Self> {
         let (approval, tail) = postcard::take_from_bytes(row).ok()?;
         if let Some(users) = tail.strip_prefix(&[USERS_TAG]) {

@@ -11,6 +11,7 @@ pub(crate) const MAX_RUNS: usize = 32;
 /// This member's own signing counter, and any evidence from peers that it was rolled back.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OwnCounter {
+    /// How many decisions and other commitments this member has recorded.
     pub count: u64,
     /// The first count and the id of each recent run that advanced the counter, oldest first.
     pub runs: Vec<(u64, u64)>,
@@ -27,6 +28,7 @@ pub struct OwnCounter {
 }
 
 impl OwnCounter {
+    /// The current count, which may not be durable yet.
     pub fn count(&self) -> u64 {
         self.count
     }

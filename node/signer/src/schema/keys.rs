@@ -2,15 +2,18 @@
 
 // Wallet
 
+/// The wallet's description, as this member was invited to it.
 pub const INVITATION: &[u8] = b"invitation";
+/// The id of the ceremony of that invitation.
 pub const CEREMONY: &[u8] = b"ceremony";
+/// Which members have acknowledged the wallet's key generation.
 pub const KEYGEN_ACKNOWLEDGEMENTS: &[u8] = b"kept";
 /// Present while a restored share awaits confirmation by other members.
 pub const RESTORED: &[u8] = b"restored";
 /// Stores the current epoch and the time at which this member first observed it.
 pub const EPOCH_START: &[u8] = b"dealt";
 /// Key prefix of stored rosters, keyed by the epoch in which this member first held a share under each.
-pub const ROSTER_PREFIX: &[u8] = b"roster/";
+pub(crate) const ROSTER_PREFIX: &[u8] = b"roster/";
 /// The members of this member's roster that a later epoch has removed. Absent if there are none.
 pub const REMOVED: &[u8] = b"removed";
 /// Key prefix for the members that dealt this member a share when it was new to the wallet, indexed by the statement it
@@ -31,22 +34,23 @@ pub const ENCRYPTED_BACKUP: &[u8] = b"encrypted-backup";
 
 // Address leases
 
-pub const HIGH_WATER_MARK_PREFIX: &[u8] = b"mark/";
-pub const GRANTED_PREFIX: &[u8] = b"held/";
-pub const REPORTED_PREFIX: &[u8] = b"told/";
+pub(crate) const HIGH_WATER_MARK_PREFIX: &[u8] = b"mark/";
+pub(crate) const GRANTED_PREFIX: &[u8] = b"held/";
+pub(crate) const REPORTED_PREFIX: &[u8] = b"told/";
 
 // Idempotent payments
 
-pub const PAYMENT_PREFIX: &[u8] = b"payment/";
+pub(crate) const PAYMENT_PREFIX: &[u8] = b"payment/";
 /// Key prefix of a second index of idempotent payments, in signing order.
-pub const PAYMENT_ORDER_PREFIX: &[u8] = b"named/";
+pub(crate) const PAYMENT_ORDER_PREFIX: &[u8] = b"named/";
 /// Followed by the digest of an idempotency key, and the txid of an attempt that was not the last. The value is empty.
-pub const EARLIER_ATTEMPT_PREFIX: &[u8] = b"earlier-attempt/";
+pub(crate) const EARLIER_ATTEMPT_PREFIX: &[u8] = b"earlier-attempt/";
 /// Key prefix of the rows, one per sender.
 pub const GOSSIPED_PAYMENTS_PREFIX: &[u8] = b"hearsay/";
 
 // Policy
 
+/// The policy and its version, in the form that every release reads.
 pub const POLICY: &[u8] = b"policy";
 /// A policy with any further setting, followed by its named fields. `POLICY` then has the same version and no policy, so that a
 /// release which would ignore a setting signs nothing.
@@ -60,23 +64,25 @@ pub const DELAYED_POLICY: &[u8] = b"policy-with-delay";
 /// Release 0.3.0 wrote this row for a looser policy that waits for the delay.
 pub const SCHEDULED_POLICY: &[u8] = b"policy-scheduled";
 /// The version of the last policy that tightened the one before it.
-pub const POLICY_TIGHTENED: &[u8] = b"policy-tightened";
+pub(crate) const POLICY_TIGHTENED: &[u8] = b"policy-tightened";
 /// Present while the policy may be outdated, until the operator confirms it.
 pub const POLICY_UNCONFIRMED: &[u8] = b"policy-unconfirmed";
-pub const SPEND_PREFIX: &[u8] = b"spend/";
-pub const AUDIT_HEAD: &[u8] = b"audit-head";
+pub(crate) const SPEND_PREFIX: &[u8] = b"spend/";
+pub(crate) const AUDIT_HEAD: &[u8] = b"audit-head";
 /// Key prefix of an empty row for each unsigned txid for which the audit log has a released partial signature.
 pub const RELEASED_PREFIX: &[u8] = b"released/";
 /// How many entries of the audit log those rows cover.
 pub const RELEASES_INDEXED: &[u8] = b"releases-indexed";
-pub const APPROVAL_PREFIX: &[u8] = b"approval/";
+pub(crate) const APPROVAL_PREFIX: &[u8] = b"approval/";
+/// Key prefix of the recorded accusations against members.
 pub const ACCUSATION_PREFIX: &[u8] = b"blame/";
-pub const SUSPENDED_PREFIX: &[u8] = b"suspended/";
+pub(crate) const SUSPENDED_PREFIX: &[u8] = b"suspended/";
+/// The freezes that this member has obeyed, lifted or ignored.
 pub const FREEZES: &[u8] = b"freezes";
 /// Present while the wallet is retired on this member.
 pub const SUCCESSOR: &[u8] = b"successor";
 /// The successor that this member had published before a restore, until its operator confirms or undoes that.
-pub const RELEARNED_SUCCESSOR: &[u8] = b"relearned-successor";
+pub(crate) const RELEARNED_SUCCESSOR: &[u8] = b"relearned-successor";
 /// What this member has noticed about the others, for its warnings.
 pub const OBSERVED: &[u8] = b"observed";
 /// When each other member was last connected.
@@ -84,7 +90,9 @@ pub const LAST_SEEN: &[u8] = b"last-seen";
 
 // Signing counters
 
+/// This member's signing counter.
 pub const OWN_COUNTER: &[u8] = b"fence/3/own";
+/// Key prefix of the latest signed counter of each other member.
 pub const PEER_COUNTER_PREFIX: &[u8] = b"fence/3/of/";
 /// Key prefix for the last counter of a member's previous run.
 pub const REPLACED_COUNTER_PREFIX: &[u8] = b"fence/3/replaced/";

@@ -17,6 +17,7 @@ pub(crate) struct PaymentRecord {
 pub struct VersionedPolicy {
     /// 0 if no policy was ever set.
     pub version: u64,
+    /// `None` if there is no policy, or if its further settings need another row.
     pub policy: Option<Policy>,
 }
 
@@ -37,6 +38,7 @@ impl VersionedPolicy {
 /// A policy with all its settings but the named fields.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PolicyRow {
+    /// How often a policy was set, including this one.
     pub version: u64,
     policy: Policy,
     approvals: ApprovalRules,
@@ -45,6 +47,7 @@ pub struct PolicyRow {
 }
 
 impl PolicyRow {
+    /// Leaves out the policy's extensions, which are stored after this row's fields.
     pub fn new(version: u64, full: FullPolicy) -> Self {
         let FullPolicy {
             policy, restrictions: Restrictions { approvals, cross_scheme }, loosening_delay_seconds, ..
@@ -52,6 +55,7 @@ impl PolicyRow {
         Self { version, policy, approvals, cross_scheme, loosening_delay_seconds }
     }
 
+    /// The policy, still without its extensions.
     pub fn full(&self) -> FullPolicy {
         let restrictions = Restrictions { approvals: self.approvals.clone(), cross_scheme: self.cross_scheme };
         FullPolicy::new(self.policy.clone(), restrictions, self.loosening_delay_seconds)
@@ -65,6 +69,7 @@ pub struct ScheduledPolicy {
     pub effective: u64,
     /// The policy as the audit log shows it.
     pub description: String,
+    /// The policy that then takes effect.
     pub next: PolicyRow,
 }
 
@@ -73,6 +78,7 @@ pub struct ScheduledPolicy {
 pub struct Dealers {
     /// The signing threshold of the dealers' epoch.
     pub threshold: u8,
+    /// The members that dealt.
     pub members: Vec<MemberId>,
 }
 

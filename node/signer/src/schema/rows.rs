@@ -67,6 +67,7 @@ pub fn or_warn<T>(db: &WalletDb, read: Result<T, impl fmt::Display>) -> Option<T
     read.inspect_err(warn).ok()
 }
 
+/// Encodes a value with postcard.
 pub fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, GuardError> {
     postcard::to_allocvec(value).map_err(|_| GuardError::Encode)
 }

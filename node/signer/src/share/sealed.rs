@@ -79,6 +79,7 @@ impl SealedShare {
         }
     }
 
+    /// The nonces of one-round signatures.
     pub fn nonces(&self) -> &Nonces {
         &self.nonces
     }

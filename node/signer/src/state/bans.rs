@@ -21,6 +21,7 @@ pub(crate) struct Bans {
 }
 
 impl Bans {
+    /// Combines the bans in force with the epochs of those that were lifted.
     pub fn of(stored: BTreeMap<MemberId, Ban>, ended: BTreeMap<MemberId, Epoch>) -> Self {
         let mut bans = Self { spoilt: ended, ..Self::default() };
         stored.into_values().for_each(|ban| bans.add(ban.member, ban.epoch));
@@ -77,6 +78,7 @@ impl PairBans {
         self.store_unwritten()
     }
 
+    /// The bans that are in force, but that a restart would lose.
     pub fn unwritten(&self) -> Vec<Ban> {
         self.unwritten.lock().values().cloned().collect()
     }

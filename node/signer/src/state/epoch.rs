@@ -136,10 +136,12 @@ impl EpochSigner {
         }
     }
 
+    /// The handle that locks, unlocks and erases the share.
     pub fn secret(&self) -> &SealedShare {
         &self.secret
     }
 
+    /// The hold that `-standby` puts on the share.
     pub fn standby(&self) -> &Standby {
         &self.standby
     }
@@ -218,6 +220,7 @@ impl EpochSigner {
         parties.iter().filter_map(|party| self.public.roster.member(*party).copied()).collect()
     }
 
+    /// Notes whether the quorum has moved to an epoch without this member.
     pub fn set_out(&self, out: bool) {
         self.out.store(out, Ordering::Relaxed);
     }
@@ -380,6 +383,7 @@ impl EpochSigner {
         self.enforcer().is_rolled_back(self.epoch())
     }
 
+    /// The epoch's public keys and roster.
     pub fn public(&self) -> &Arc<PublicKeys> {
         &self.public
     }
@@ -389,22 +393,27 @@ impl EpochSigner {
         Arc::clone(&self.imported)
     }
 
+    /// The wallet's ID, which is the same in every epoch.
     pub fn wallet(&self) -> WalletId {
         self.public().wallet
     }
 
+    /// The epoch of the share.
     pub fn epoch(&self) -> Epoch {
         self.public().epoch
     }
 
+    /// This member's index in the epoch's roster.
     pub fn me(&self) -> PartyIndex {
         self.me
     }
 
+    /// How many members must sign.
     pub fn threshold(&self) -> u8 {
         self.public().roster.threshold()
     }
 
+    /// The roster's members, including any that are suspended or removed since.
     pub fn members(&self) -> &[MemberId] {
         self.public().roster.members()
     }
@@ -421,6 +430,7 @@ impl EpochSigner {
         others.filter_map(|party| self.public.roster.member(party).copied()).collect()
     }
 
+    /// `None` for a peer outside the epoch's roster.
     pub fn index_of(&self, member: &MemberId) -> Option<PartyIndex> {
         self.public().roster.index_of(member)
     }

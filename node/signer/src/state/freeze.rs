@@ -24,6 +24,7 @@ struct State {
     relays: BTreeMap<MemberId, MemberId>,
 }
 
+/// The freezes of one wallet on this member.
 pub struct Freezes {
     enforcer: Arc<PolicyEnforcer>,
     state: Mutex<State>,
@@ -44,10 +45,12 @@ impl Freezes {
         })
     }
 
+    /// Whether any freeze is in force.
     pub fn is_frozen(&self) -> bool {
         self.is_frozen.load(Ordering::SeqCst)
     }
 
+    /// A copy of the current record, which may not be durable yet.
     pub fn record(&self) -> FreezeRecord {
         self.state.lock().current.clone()
     }
@@ -81,14 +84,17 @@ impl Freezes {
         is_new
     }
 
+    /// Lets [`Self::recover_lifted`] take effect, after a restore or on joining.
     pub fn begin_recovery(&self) {
         self.is_recovering.store(true, Ordering::SeqCst);
     }
 
+    /// Notes that this member has caught up with the others.
     pub fn end_recovery(&self) {
         self.is_recovering.store(false, Ordering::SeqCst);
     }
 
+    /// Whether this member is still relearning which freezes it had lifted.
     pub fn is_recovering(&self) -> bool {
         self.is_recovering.load(Ordering::SeqCst)
     }

@@ -31,6 +31,7 @@ pub const MAX_UNUSED: u32 = 160_000;
 pub const MAX_REPORTED: u32 = 400_000;
 /// Burst limit on the addresses that a coordinator may request, and the refill rate per second.
 const AT_ONCE: u32 = 2 * MAX_UNUSED;
+/// How many addresses a coordinator may request each second, after its burst.
 pub const PER_SECOND: u32 = 250;
 
 type Account = BTreeMap<ChainId, LeasedRange>;
@@ -67,9 +68,11 @@ pub(crate) fn unused(account: &Account, used: &UsedEnds) -> u32 {
 /// The reply to a coordinator's lease request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Grant {
+    /// The ranges are granted.
     Yes,
     /// One of the ranges starts below the high-water mark.
     Behind,
+    /// The coordinator has exceeded its quota or its rate.
     No(Refusal),
 }
 

@@ -17,10 +17,12 @@ struct Kept {
     transaction: Transaction,
 }
 
+/// One wallet's relayed transactions, by sender.
 #[derive(Default)]
 pub struct RelayedTransactions(Mutex<BTreeMap<MemberId, VecDeque<Kept>>>);
 
 impl RelayedTransactions {
+    /// Adds a transaction, and drops the sender's oldest ones beyond the limits.
     pub fn keep(&self, from: MemberId, transaction: Transaction) {
         let txid = transaction.compute_txid();
         let mut senders = self.0.lock();
@@ -32,6 +34,7 @@ impl RelayedTransactions {
         }
     }
 
+    /// A transaction that this sender has relayed.
     pub fn get(&self, from: &MemberId, txid: &Txid) -> Option<Transaction> {
         self.0.lock().get(from)?.iter().find(|kept| kept.txid == *txid).map(|kept| kept.transaction.clone())
     }

@@ -29,6 +29,7 @@ struct State {
     stored: Removals<MemberId>,
 }
 
+/// One wallet's [`Removals`], in memory and on the disk.
 pub struct RemovalStore {
     db: Arc<WalletDb>,
     state: Mutex<State>,

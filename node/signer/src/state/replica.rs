@@ -28,6 +28,7 @@ pub fn reports<T: Report>(facts: &dyn Replica) -> BTreeMap<MemberId, T> {
     versions.unwrap_or_default().iter().filter_map(|fact| Some((fact.author, decode(fact)?))).collect()
 }
 
+/// The report in a fact. `None` if it is removed, too large or malformed.
 pub fn decode<T: Report>(fact: &Fact) -> Option<T> {
     postcard::from_bytes(fact.value.as_ref().filter(|value| value.len() <= MAX_REPORT_BYTES)?).ok()
 }

@@ -21,6 +21,7 @@ use crate::state::leases::AddressLeases;
 /// The stored row of a retired wallet.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Successor {
+    /// The successor's ID.
     pub wallet: WalletId,
     /// Its name on this node at the time of the retirement.
     pub name: String,
@@ -40,6 +41,7 @@ pub(crate) struct Addresses {
 }
 
 impl Addresses {
+    /// Derives the receiving addresses that were leased since the last call.
     pub fn update(&mut self, wallet: WalletId, keys: &Keychains, leases: &AddressLeases) {
         if self.wallet != Some(wallet) {
             *self = Self { wallet: Some(wallet), ..Self::default() };

@@ -18,8 +18,11 @@ use crate::wire::warnings::{FormerRosters, MAX_ROSTERS};
 /// Departed members that are numerous enough to sign with their shares of an old epoch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Departed {
+    /// The old epoch.
     pub epoch: Epoch,
+    /// Its threshold.
     pub threshold: u8,
+    /// Its members that have left.
     pub members: Vec<MemberId>,
 }
 

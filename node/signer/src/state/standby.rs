@@ -15,18 +15,22 @@ struct Hold {
     dismissed: Vec<Suspension>,
 }
 
+/// Whether a share is held, and what has been done to end the hold.
 #[derive(Default)]
 pub struct Standby(Mutex<Option<Hold>>);
 
 impl Standby {
+    /// Begins a hold. The share signs nothing until [`Self::release`].
     pub fn hold(&self) {
         *self.0.lock() = Some(Hold::default());
     }
 
+    /// Ends the hold. The caller has checked the confirmations and the reported suspensions.
     pub fn release(&self) {
         *self.0.lock() = None;
     }
 
+    /// Whether the hold is in force.
     pub fn is_held(&self) -> bool {
         self.0.lock().is_some()
     }
@@ -37,18 +41,20 @@ impl Standby {
         Self(Mutex::new(self.0.lock().as_ref().map(renew)))
     }
 
+    /// Replaces the set of members that have confirmed the share's epoch.
     pub fn note_confirmations(&self, members: BTreeSet<MemberId>) {
         if let Some(hold) = self.0.lock().as_mut() {
             hold.confirmed = members;
         }
     }
 
+    /// The members that have confirmed the share's epoch. `None` without a hold.
     pub fn confirmations(&self) -> Option<BTreeSet<MemberId>> {
         self.0.lock().as_ref().map(|hold| hold.confirmed.clone())
     }
 
     /// Records that the operator trusts `accused` despite the `known` suspensions.
-    pub fn dismiss(&self, accused: &MemberId, known: Vec<Suspension>) {
+    pub(crate) fn dismiss(&self, accused: &MemberId, known: Vec<Suspension>) {
         if let Some(hold) = self.0.lock().as_mut() {
             hold.dismissed.retain(|report| report.member != *accused);
             hold.dismissed.extend(known.into_iter().filter(|report| report.member == *accused));

@@ -18,7 +18,9 @@ use crate::wire::warnings::{SuspensionList, shortened};
 /// One operator's suspension of one member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Suspension {
+    /// The suspended member.
     pub member: MemberId,
+    /// The member whose operator has suspended it.
     pub by: MemberId,
     /// Members without replicated facts do not send it.
     pub reason: Option<String>,

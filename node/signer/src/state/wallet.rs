@@ -21,6 +21,7 @@ use crate::state::retirement::Retirement;
 use crate::state::rosters::{self, Departed};
 use crate::state::suspensions::Suspensions;
 
+/// One wallet of this member, in all its epochs.
 pub struct WalletSigner {
     name: String,
     dir: PathBuf,
@@ -89,54 +90,67 @@ impl WalletSigner {
         self.replica.as_ref()
     }
 
+    /// How far each address chain is leased.
     pub fn leases(&self) -> &AddressLeases {
         &self.leases
     }
 
+    /// Unverified transactions that other members have relayed.
     pub fn relayed(&self) -> &RelayedTransactions {
         &self.relayed
     }
 
+    /// What this member has signed under each idempotency key.
     pub fn payments(&self) -> &PaymentRecords {
         &self.payments
     }
 
+    /// This operator's suspensions, and those that other members report.
     pub fn suspensions(&self) -> &Suspensions {
         &self.suspensions
     }
 
+    /// The members that a later epoch has removed.
     pub fn removals(&self) -> &RemovalStore {
         &self.removals
     }
 
+    /// The wallet's successor, if it is retired.
     pub fn retirement(&self) -> &Retirement {
         &self.retirement
     }
 
+    /// The wallet's emergency stop.
     pub fn freezes(&self) -> &Freezes {
         &self.freezes
     }
 
+    /// The members with which this one does not sign ECDSA.
     pub fn pair_bans(&self) -> &PairBans {
         &self.pair_bans
     }
 
+    /// The wallet's name on this node.
     pub fn name(&self) -> &str {
         &self.name
     }
 
+    /// The wallet's directory.
     pub fn dir(&self) -> &Path {
         &self.dir
     }
 
+    /// The wallet's database, in which the share is sealed.
     pub fn db(&self) -> &Arc<WalletDb> {
         &self.db
     }
 
+    /// The public keys from which addresses are derived.
     pub fn keys(&self) -> &Keychains {
         &self.keys
     }
 
+    /// The rows of the sealed share.
     pub fn store(&self) -> &ShareStore {
         &self.store
     }

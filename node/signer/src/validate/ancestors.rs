@@ -24,7 +24,9 @@ pub(super) const MAX_ANCESTOR_BYTES: usize = 500_000;
 /// Another member that asks for a signature, as a source of unverified transactions.
 #[derive(Clone, Copy)]
 pub struct Coordinator<'a> {
+    /// The member that asks.
     pub member: MemberId,
+    /// This member's signer, which stores what the coordinator has sent.
     pub signer: &'a EpochSigner,
 }
 
@@ -63,6 +65,7 @@ impl Ancestors {
         Self::of(chain, request, &|txid| self.0.get(txid).cloned()).is_some_and(|needed| !needed.0.is_empty())
     }
 
+    /// Their serialized size, in bytes.
     pub fn total_size(&self) -> usize {
         self.0.values().map(Transaction::total_size).sum()
     }

@@ -27,6 +27,7 @@ const RECENT_ADDRESSES: usize = 1_000;
 
 /// The keys that were imported into a wallet.
 pub trait ImportedKeySet: Sync {
+    /// Whether the quorum holds shares of this key.
     fn contains(&self, key: &PublicKey) -> bool;
 }
 
@@ -39,11 +40,15 @@ impl ImportedKeySet for EpochSigner {
 /// This member's local view of a wallet.
 #[derive(Clone, Copy)]
 pub struct Own<'a> {
+    /// The wallet's ID, to which request ids are bound.
     pub wallet: WalletId,
+    /// The generated keys.
     pub keys: &'a Keychains,
+    /// The imported keys.
     pub imported: &'a dyn ImportedKeySet,
     /// The address high-water marks: the first unleased index of each chain.
     pub marks: &'a [(ChainId, u32)],
+    /// This node's chain and mempool.
     pub chain: &'a dyn Chain,
     /// Has the registered descriptors.
     pub enforcer: Option<&'a PolicyEnforcer>,

@@ -43,6 +43,7 @@ pub const MAX_TEXT_BYTES: usize = 100_000;
 pub struct Findings {
     /// The signatures that this session makes, as this member computed them.
     pub items: Vec<AnyKeyItem>,
+    /// The unsigned txid. `None` for a message or a proof.
     pub txid: Option<Txid>,
     /// All coins the transaction spends.
     pub inputs: Vec<OutPoint>,
@@ -59,6 +60,7 @@ pub struct Findings {
     /// Verified change. `reach` gives, per chain, the end of the change indexes that exceed the leases known to this
     /// member.
     pub change: Amount,
+    /// For each change address beyond the leases that this member knows: its chain, and its index plus one.
     pub reach: Vec<(ChainId, u32)>,
     /// The verified change scripts of this transaction and of those that it replaces.
     pub change_scripts: HashSet<ScriptBuf>,

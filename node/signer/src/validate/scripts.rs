@@ -46,10 +46,15 @@ pub(super) enum Lock<'a> {
 /// A coin that one signature spends.
 #[derive(Debug, Clone, Copy)]
 pub enum SingleKey {
+    /// P2PK.
     Pk,
+    /// P2PKH.
     Pkh(bitcoin::PublicKey),
+    /// P2WPKH.
     Wpkh(CompressedPublicKey),
+    /// P2WPKH nested in P2SH.
     ShWpkh(CompressedPublicKey),
+    /// The key path of a taproot output.
     TaprootKey,
 }
 
@@ -74,11 +79,11 @@ impl Signing<'_> {
     }
 
     /// Whether a generated key signs by the scheme of the other one. An imported key belongs to neither scheme.
-    pub fn crosses_schemes(&self) -> bool {
+    pub(crate) fn crosses_schemes(&self) -> bool {
         matches!(self.request.key, KeyRef::Generated(id) if SignMethod::of_address(id).scheme() != self.method.scheme())
     }
 
-    pub const fn single_key(&self) -> Option<SingleKey> {
+    pub(crate) const fn single_key(&self) -> Option<SingleKey> {
         match self.lock {
             Lock::SingleKey(form) => Some(form),
             Lock::Script { .. } => None,

@@ -27,14 +27,19 @@ pub(crate) const MAX_LOGGED_TEXT: usize = 1_000;
 /// The context of a request: its coordinator, its session and the members that have agreed to it.
 #[derive(Debug, Clone)]
 pub struct Requester {
+    /// The member that asks, as the transport has authenticated it.
     pub coordinator: MemberId,
+    /// The session, for the audit log.
     pub session: Option<SessionId>,
+    /// The members that are said to have agreed. This is only shown to the operator.
     pub agreed: Vec<PartyIndex>,
     /// How long an operator approval request stays open.
     pub approval_seconds: u64,
+    /// Who is behind the request, and the signed approvals.
     pub provenance: Provenance,
 }
 
+/// A request's audit entry, still without its outcome.
 pub fn entry(chain: &dyn Chain, asking: &Requester, checked: &Findings) -> Entry {
     let mut detail = described(chain, checked);
     if let Some(origin) = asking.provenance.origin.filter(|origin| *origin != asking.coordinator) {

@@ -13,7 +13,7 @@ use crate::wire::blob::{Blob, at_most};
 const SIGNATURE_DOMAIN: &[u8] = b"keyless/approval/v1";
 
 /// The most characters of a user's name that are sent, stored and compared.
-pub const MAX_USER_CHARS: usize = 64;
+pub(crate) const MAX_USER_CHARS: usize = 64;
 
 /// The RPC user of the cookie file. Every node has one, so the name does not identify a person across members.
 pub const COOKIE_USER: &str = "__cookie__";
@@ -26,15 +26,18 @@ pub fn user_name(name: &str) -> String {
 /// A member's statement that its operator has approved one request of one wallet.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SignedApproval {
+    /// The member whose operator approved.
     pub member: MemberId,
     /// Unix time, by that member's clock.
     pub expires: u64,
     /// The RPC user who approved.
     pub user: Option<String>,
+    /// That member's signature over the wallet, the request id, `expires` and `user`.
     pub signature: Blob,
 }
 
 impl SignedApproval {
+    /// Signs the statement with a member's identity. It does not check that the operator has approved.
     pub fn new(
         identity: &SigningIdentity,
         wallet: &WalletId,
@@ -70,6 +73,7 @@ pub struct Provenance {
     pub user: Option<String>,
     /// The member on which the request was made, if that member delegates it and does not sign.
     pub origin: Option<MemberId>,
+    /// The approvals that the coordinator has collected, not yet verified.
     #[serde(deserialize_with = "approvals")]
     pub approvals: Vec<SignedApproval>,
     /// How many requests for the same transaction were withdrawn before. This and `rejected` travel in a field of their own.

@@ -7,7 +7,9 @@ use serde::{Deserialize, Serialize};
 pub enum Consent {
     /// The member knows of no such request. It may have restarted since.
     NotAsked,
+    /// The operator has not answered yet.
     Pending,
+    /// The operator agrees.
     Approved,
     /// With the operator's reason.
     Rejected(String),

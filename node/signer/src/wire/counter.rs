@@ -12,7 +12,9 @@ pub(crate) const TAG: &[u8] = b"keyless/mark/v3";
 /// The value of a signing counter, ordered by epoch and then by count.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct CounterValue {
+    /// The epoch of the member's share.
     pub epoch: Epoch,
+    /// How many decisions and other commitments the member has recorded.
     pub count: u64,
     /// The random id of the process run that reached this count, or 0 before the first.
     pub run: u64,
@@ -21,11 +23,14 @@ pub struct CounterValue {
 /// A signing counter, signed by the member it describes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SignedCounter {
+    /// The counter's value.
     pub reached: CounterValue,
+    /// The member's signature over the wallet and the value.
     pub signature: Blob,
 }
 
 impl SignedCounter {
+    /// Signs a value. It must be durable, or a crash would look like a rollback.
     pub fn make(reached: CounterValue, wallet: &WalletId, identity: &SigningIdentity) -> Self {
         Self { reached, signature: Blob(identity.sign(&statement(&reached, wallet)).to_vec()) }
     }

@@ -46,14 +46,20 @@ pub const MAX_REASON: usize = 2_000;
 /// What a member has asked for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Matter {
+    /// Signatures for a transaction.
     Payment {
+        /// Its unsigned txid.
         txid: Txid,
+        /// Its first outputs that are not change.
         recipients: Vec<(ScriptBuf, Amount)>,
+        /// Its fee, if that is known.
         fee: Option<Amount>,
     },
     /// Both name the epoch that the approvals are bound to.
     Refresh(Epoch),
+    /// A change from this epoch to this roster.
     Reshare(Epoch, Roster),
+    /// A new share for a member that lacks a usable one.
     Repair,
     /// With the id of its approval request.
     Import([u8; 32]),
@@ -62,20 +68,25 @@ pub enum Matter {
 /// How a request ended.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Ending {
+    /// The payment was made by this transaction.
     #[error("it was paid as {0}")]
     Paid(Txid),
     /// The signatures went to the caller, or the change is in force.
     #[error("it was carried out")]
     Done,
+    /// By operators, with their reasons.
     #[error("it was rejected ({0})")]
     Rejected(String),
     /// By a policy.
     #[error("it was refused ({0})")]
     Refused(String),
+    /// Its deadline has passed.
     #[error("it was not approved in time")]
     Expired,
+    /// Its asker has withdrawn it.
     #[error("the member that asked has aborted it")]
     Aborted,
+    /// For any other reason.
     #[error("it failed ({0})")]
     Failed(String),
 }
@@ -83,14 +94,17 @@ pub enum Ending {
 /// The asking member's account of its own request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ask {
+    /// What the author wants.
     pub matter: Matter,
     /// Unix times, by the author's clock.
     pub asked: u64,
+    /// The deadline, in Unix time.
     pub expires: u64,
     /// The author has stored the request, and goes on with it after a restart.
     pub is_stored: bool,
     /// The members whose operators it has waited for.
     pub operators: Vec<MemberId>,
+    /// `None` while the request is open.
     pub ending: Option<Ending>,
 }
 
@@ -99,13 +113,16 @@ pub struct Ask {
 pub struct AskDetails {
     /// Other members may complete the transaction without the author.
     pub is_released: bool,
+    /// The first coins that the transaction spends.
     pub inputs: Vec<OutPoint>,
 }
 
 /// Members of 0.2.0 write no details, and ignore them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DetailedAsk {
+    /// The part that every release reads.
     pub ask: Ask,
+    /// Empty if the author wrote none.
     #[serde(deserialize_with = "default_if_absent")]
     pub details: AskDetails,
 }
@@ -118,7 +135,9 @@ pub fn default_if_absent<'de, D: Deserializer<'de>, T: Deserialize<'de> + Defaul
 /// One version of a payment.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Version {
+    /// The coins that it spends.
     pub inputs: Vec<OutPoint>,
+    /// Its outputs that are not change.
     pub recipients: Vec<(ScriptBuf, Amount)>,
     /// Its sighash types let others change it, so a common coin is no conflict.
     pub is_loose: bool,
@@ -134,6 +153,7 @@ pub struct OperatorAnswer {
 /// What a payment pays, in the order of its recipients' scripts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Amounts {
+    /// The amount for each recipient.
     pub paid: Vec<Amount>,
     /// Zero if it is unknown.
     pub fee: Amount,
@@ -142,26 +162,33 @@ pub struct Amounts {
 /// Why members do not sign a waiting payment. Of equally relevant obstacles, the first kind is shown.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum ObstacleKind {
+    /// The wallet is frozen there.
     Frozen,
+    /// Their shares need a passphrase.
     Locked,
     /// An approval or the request has expired by one member's clock, but not by another's.
     Clock,
+    /// Their operators have not approved.
     Approval,
     /// Any other reason that can pass.
     Unavailable(String),
+    /// They are not connected.
     Offline,
 }
 
 /// What a waiting payment needs next, and from which members.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PaymentObstacle {
+    /// Why they do not sign.
     pub kind: ObstacleKind,
+    /// The members that have this obstacle.
     pub members: Vec<MemberId>,
 }
 
 /// A payment without an idempotency key whose caller has not received the result, and may retry on another member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BlockingCall {
+    /// The id of the call's request.
     pub request: [u8; 32],
     /// The caller has hung up, or a restart or an unload has ended the call.
     pub is_cut_off: bool,
@@ -187,6 +214,7 @@ impl BlockingCalls {
         Some(Self { first, by_arguments: by_arguments.unwrap_or_default() })
     }
 
+    /// The inverse of [`Self::of_list`].
     pub fn into_list(self) -> Vec<(Option<[u8; 32]>, BlockingCall)> {
         if self.by_arguments.is_empty() {
             return vec![(None, self.first)];
@@ -198,6 +226,7 @@ impl BlockingCalls {
 /// What a rejected request pays.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RejectedRows {
+    /// The amounts and the fee.
     pub amounts: Amounts,
     /// The script of each amount. Members of 0.4.0 write none.
     #[serde(deserialize_with = "default_if_absent")]
@@ -207,6 +236,7 @@ pub struct RejectedRows {
 /// What the payer says about the rows of a transaction. Nothing checks it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RowNotes {
+    /// Each note with its recipient's script.
     pub notes: Vec<(ScriptBuf, String)>,
     /// What the payer was warned of, such as rows that the list itself calls paid.
     pub warnings: Vec<String>,
@@ -215,18 +245,26 @@ pub struct RowNotes {
 /// What a predecessor's members know, for those of its successor who hold no share of it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Handover {
+    /// The recent rejections.
     pub rejections: Vec<HandedRejection>,
+    /// The calls that may still be retried.
     pub calls: Vec<CutOffCall>,
 }
 
 /// An operator's rejection in a predecessor.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HandedRejection {
+    /// The id of the rejected request.
     pub request: [u8; 32],
+    /// The member whose operator rejected it.
     pub member: MemberId,
+    /// The RPC user who rejected it.
     pub user: Option<String>,
+    /// When, in Unix time.
     pub time: u64,
+    /// The operator's reason.
     pub reason: String,
+    /// What the request would have paid.
     pub rows: RejectedRows,
 }
 
@@ -235,9 +273,12 @@ pub struct HandedRejection {
 pub struct CutOffCall {
     /// The name of the wallet that pays, and the member that was called.
     pub wallet: String,
+    /// The member that was called.
     pub member: MemberId,
     /// The digest of its invoice, and the hash of its other arguments if that is known.
     pub invoice: [u8; 32],
+    /// The hash of its other arguments, if that is known.
     pub arguments: Option<[u8; 32]>,
+    /// Its request, and how long a retry is recognized.
     pub call: BlockingCall,
 }

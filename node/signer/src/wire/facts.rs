@@ -11,7 +11,8 @@ use tss_wallet::{MemberId, SigningIdentity, WalletId};
 
 use crate::wire::blob::{Blob, at_most, optional_bytes};
 
-pub const MAX_SUBJECT_BYTES: usize = 200;
+pub(crate) const MAX_SUBJECT_BYTES: usize = 200;
+/// The largest value of a fact.
 pub const MAX_VALUE_BYTES: usize = 1 << 20;
 /// The maximum number of other authors' facts that one fact supersedes.
 pub const MAX_SUPERSEDED: usize = 256;
@@ -23,17 +24,27 @@ const SIGNATURE_DOMAIN: &[u8] = b"keyless/fact/v1";
 pub struct Topic(pub u8);
 
 impl Topic {
+    /// An address's label.
     pub const LABEL: Self = Self(0x01);
+    /// A transaction's comments.
     pub const NOTES: Self = Self(0x02);
+    /// Which transaction replaces another.
     pub const REPLACEMENT: Self = Self(0x03);
+    /// A transaction that was abandoned.
     pub const ABANDONED: Self = Self(0x04);
+    /// A coin that a user has locked.
     pub const COIN_LOCK: Self = Self(0x05);
+    /// A wallet flag.
     pub const FLAG: Self = Self(0x06);
+    /// An imported descriptor.
     pub const DESCRIPTOR: Self = Self(0x07);
+    /// A request to be paid.
     pub const RECEIVE_REQUEST: Self = Self(0x08);
+    /// A [`Report`](super::warnings::Report), or a suspension.
     pub const WARNING: Self = Self(0x09);
     /// The author vouches that the subject was a member.
     pub const FORMER_MEMBER: Self = Self(0x0a);
+    /// A note on one output.
     pub const OUTPUT_NOTE: Self = Self(0x10);
     /// The label that the author's approvers have confirmed, and the user who has written a label there.
     pub const LABEL_CONFIRMATION: Self = Self(0x18);
@@ -41,13 +52,16 @@ impl Topic {
     pub const SCAN: Self = Self(0x1c);
     /// The author's [`Compaction`]. The subject is empty.
     pub const COMPACTION: Self = Self(0x1d);
+    /// A transaction of the wallet.
     pub const TRANSACTION: Self = Self(0x41);
+    /// The proof that a block contains a transaction.
     pub const MERKLE_PROOF: Self = Self(0x42);
     /// A stranger's mined transaction that double-spends one of the wallet.
     pub const CONFLICT: Self = Self(0x43);
     /// The course of a payment request.
     pub const REQUEST: Self = Self(0x81);
 
+    /// The class of the log that holds this topic's facts.
     pub const fn class(self) -> Class {
         match self.0 >> 6 {
             0 => Class::Settings,
@@ -65,8 +79,11 @@ impl Topic {
 /// The topics that share one of an author's logs, and its quota.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Class {
+    /// What users have set, and the members' warnings.
     Settings,
+    /// Transactions and their proofs.
     History,
+    /// Requests and their answers.
     Requests,
 }
 
@@ -105,14 +122,18 @@ impl Compaction {
 /// One author's facts of one class.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct LogId {
+    /// The member that writes the log.
     pub author: MemberId,
+    /// Which of its logs this is.
     pub class: Class,
 }
 
 /// The place of a fact in its log. The id orders two facts to which an author gave the same number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Position {
+    /// The fact's sequence number.
     pub sequence: u64,
+    /// The fact's hash.
     pub id: FactId,
 }
 
@@ -123,6 +144,7 @@ pub struct FactId(pub [u8; 32]);
 /// One author's value for a topic and a subject.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fact {
+    /// The member that signed it.
     pub author: MemberId,
     /// Increases along the author's log.
     pub sequence: u64,
@@ -135,11 +157,14 @@ pub struct Fact {
     pub supersedes: Vec<FactId>,
     /// The author's clock, in seconds since 1970. For display only.
     pub time: u64,
+    /// The kind of value.
     pub topic: Topic,
+    /// What the value belongs to, such as a txid. The topic defines its form.
     pub subject: Vec<u8>,
     /// `None` records a removal.
     #[serde(with = "optional_bytes")]
     pub value: Option<Vec<u8>>,
+    /// The author's signature over [`Self::id`].
     pub signature: Blob,
 }
 
@@ -148,19 +173,23 @@ fn superseded<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<FactId>,
 }
 
 impl Fact {
+    /// The log that holds this fact.
     pub const fn log(&self) -> LogId {
         LogId { author: self.author, class: self.topic.class() }
     }
 
+    /// Whether it loses against any explicit value.
     pub const fn is_default(&self) -> bool {
         self.clock == 0
     }
 
+    /// Whether its subject and value are small enough.
     pub fn is_within_limits(&self) -> bool {
         self.subject.len() <= MAX_SUBJECT_BYTES
             && self.value.as_ref().is_none_or(|value| value.len() <= MAX_VALUE_BYTES)
     }
 
+    /// Hashes the wallet and every field but the signature.
     pub fn id(&self, wallet: &WalletId) -> FactId {
         let mut engine = sha256::Hash::engine();
         engine.input(SIGNATURE_DOMAIN);
@@ -176,10 +205,12 @@ impl Fact {
         FactId(sha256::Hash::from_engine(engine).to_byte_array())
     }
 
+    /// Its place in its log.
     pub fn position(&self, wallet: &WalletId) -> Position {
         Position { sequence: self.sequence, id: self.id(wallet) }
     }
 
+    /// Adds the signature of `identity`, which must be the author's.
     #[must_use]
     pub fn signed(self, wallet: &WalletId, identity: &SigningIdentity) -> Self {
         let signature = Blob(identity.sign(&signed_message(&self.id(wallet))).to_vec());

@@ -18,16 +18,20 @@ pub struct Freeze {
     pub number: u64,
     /// The author's epoch at the time.
     pub epoch: Epoch,
+    /// The operator's reason.
     pub reason: String,
+    /// The author's signature over the wallet and the other fields.
     pub signature: Blob,
 }
 
 impl Freeze {
+    /// Signs a freeze, with its reason shortened.
     pub fn new(wallet: &WalletId, author: &SigningIdentity, number: u64, epoch: Epoch, reason: &str) -> Self {
         let unsigned = Self { number, epoch, reason: shortened(reason), signature: Blob(Vec::new()) };
         Self { signature: Blob(author.sign(&unsigned.statement(wallet)).to_vec()), ..unsigned }
     }
 
+    /// Whether `author` signed it for this wallet, and its reason is within the limit.
     pub fn is_valid(&self, wallet: &WalletId, author: &MemberId) -> bool {
         self.reason.chars().count() <= MAX_TEXT_CHARS
             && <&[u8; SIGNATURE_BYTES]>::try_from(self.signature.0.as_slice())
@@ -43,13 +47,16 @@ impl Freeze {
 /// A freeze that has taken effect on a member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ObeyedFreeze {
+    /// The author's order.
     pub freeze: Freeze,
+    /// Whether that member has lifted it since.
     pub is_lifted: bool,
 }
 
 /// What one member has done about each author's latest freeze.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FreezeRecord {
+    /// Each author's latest freeze that took effect.
     pub obeyed: BTreeMap<MemberId, ObeyedFreeze>,
     /// The number of the latest freeze that arrived while its author was suspended.
     pub ignored: BTreeMap<MemberId, u64>,
@@ -65,6 +72,7 @@ impl FreezeRecord {
         self.obeyed.iter().filter(|(_, obeyed)| !obeyed.is_lifted).map(|(author, obeyed)| (author, &obeyed.freeze))
     }
 
+    /// Whether any freeze is in force.
     pub fn is_frozen(&self) -> bool {
         self.in_force().next().is_some()
     }

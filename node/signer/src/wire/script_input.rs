@@ -9,8 +9,11 @@ use crate::wire::subject::InputKey;
 /// One signature that an input is claimed to need.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScriptInput {
+    /// The input's index.
     pub input: u32,
+    /// The key that is to sign.
     pub key: KeyRef,
+    /// Where in the spent script it signs.
     pub path: SpendPath,
     /// The sighash type byte; 0 is the taproot default.
     pub sighash: u8,

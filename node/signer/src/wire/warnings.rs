@@ -21,6 +21,7 @@ pub const MAX_REPORT_BYTES: usize = 128 << 10;
 
 /// A member's unverified statement about itself or the wallet's past.
 pub trait Report: Serialize + DeserializeOwned {
+    /// The subject of the fact that holds this kind of report.
     const SUBJECT: &'static [u8];
 }
 
@@ -29,6 +30,7 @@ pub trait Report: Serialize + DeserializeOwned {
 pub struct SuspensionList {
     /// The length of the author's audit log at the time, as in [`super::Message::Suspensions`].
     pub entries: u64,
+    /// The reason for each suspended member.
     pub members: BTreeMap<MemberId, String>,
 }
 
@@ -75,6 +77,7 @@ impl Report for AsksAboutEverything {
 /// The author's operator has retired the wallet.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RetiredFor {
+    /// The wallet that takes its place.
     pub successor: WalletId,
 }
 
@@ -93,6 +96,7 @@ impl Report for PolicyReplaced {
 /// The author cannot write its database.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DiskFailure {
+    /// The error that the write gave.
     pub cause: String,
 }
 
@@ -125,6 +129,7 @@ impl Loosening {
 /// The author's latest loosenings, oldest first. A later tightening removes none.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Loosenings {
+    /// At most [`MAX_LOOSENINGS`] of them.
     pub list: Vec<Loosening>,
     /// Whether the last one was announced ahead of its time, and so can be withdrawn until then.
     pub last_is_delayed: bool,
@@ -137,6 +142,7 @@ impl Report for Loosenings {
 /// A paper share or a backup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ShareCopy {
+    /// The epoch of the copied share.
     pub epoch: Epoch,
     /// The threshold of that epoch, which a later member may not know.
     pub threshold: u8,
@@ -145,7 +151,9 @@ pub struct ShareCopy {
 /// The author's recorded paper share and its last backup.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ShareCopies {
+    /// `None` if no paper share is recorded.
     pub paper: Option<ShareCopy>,
+    /// `None` if no backup is recorded.
     pub backup: Option<ShareCopy>,
 }
 

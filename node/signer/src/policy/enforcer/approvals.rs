@@ -50,6 +50,7 @@ impl PolicyEnforcer {
         state.approvals.all.get(request).filter(|row| row.answer.is_none()).cloned()
     }
 
+    /// The state of a question at `now`, as its requester is told.
     pub fn consent(&self, request: &[u8; 32], now: u64) -> Consent {
         self.state().approvals.consent(request, now)
     }

@@ -11,6 +11,7 @@ use crate::schema::keys::{OWN_COUNTER, PEER_COUNTER_PREFIX, REPLACED_COUNTER_PRE
 use crate::schema::rows::{self, encode};
 use crate::wire::counter::{CounterValue, SignedCounter};
 
+/// What error messages call the row of a peer's counter.
 pub const PEER_COUNTER: &str = "another member's signing counter";
 
 impl PolicyEnforcer {

@@ -26,7 +26,9 @@ const SIGN: Decision = Decision::Sign { logged: true };
 /// The operator's valid approval of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Approved {
+    /// When the approval stops counting, in Unix time.
     pub expires: u64,
+    /// The RPC user who approved.
     pub user: Option<String>,
 }
 

@@ -29,6 +29,7 @@ impl Issued {
 pub(super) struct Expiry(VecDeque<Issued>);
 
 impl Expiry {
+    /// Starts the lifetime of one answer's nonces.
     pub fn add(&mut self, commitments: Vec<Commitment>, lifetime: Duration, now: Instant) {
         if !commitments.is_empty() {
             self.0.push_back(Issued { commitments, made: now, lifetime, since: now });
@@ -41,7 +42,7 @@ impl Expiry {
     }
 
     /// Removes and returns the commitments that have expired, and the oldest of any beyond the size of a pool.
-    pub fn take_expired(&mut self, now: Instant) -> Vec<Commitment> {
+    pub(crate) fn take_expired(&mut self, now: Instant) -> Vec<Commitment> {
         let mut listed: usize = self.0.iter().map(|issued| issued.commitments.len()).sum();
         let mut expired = Vec::new();
         self.0.retain_mut(|issued| {

@@ -10,8 +10,11 @@ use tss_wallet::Epoch;
 /// The roster of an epoch, and the members that were dealt a share of it.
 #[derive(Debug, Clone)]
 pub struct EpochMembers<M> {
+    /// The epoch's number.
     pub epoch: Epoch,
+    /// Everybody in its roster.
     pub members: BTreeSet<M>,
+    /// Those of them that were dealt a share.
     pub holders: BTreeSet<M>,
 }
 
