@@ -18,7 +18,7 @@ use keyless_p2p::cosigners::SetupCode;
 use keyless_p2p::cosigners::address::Parts;
 use keyless_rpc::wallet::backend::FeeReason;
 use keyless_wallet::chain_view::{
-    Ancestry, BlockFacts, BlockRef, ChainView, Estimate, MempoolEntry, MempoolRefusal, PoolMark, Tested, Utxo,
+    Ancestry, BlockFacts, BlockRef, ChainView, Estimate, MempoolEntry, MempoolRefusal, MempoolState, Tested, Utxo,
 };
 use serde_json::Value;
 use tss_wallet::wallet::engine::ScriptEngine;
@@ -138,9 +138,9 @@ impl Chain for KernelView {
         }
     }
 
-    fn pool_mark(&self) -> Option<PoolMark> {
+    fn mempool_state(&self) -> Option<MempoolState> {
         let sequence = self.kernel.mempool_info().ok()?.sequence;
-        Some(PoolMark { tip: self.tip().hash, sequence })
+        Some(MempoolState { tip: self.tip().hash, sequence })
     }
 }
 

@@ -7,7 +7,7 @@ use bitcoin::Txid;
 use keyless_console::Feed;
 use keyless_cosigner::env::Observer;
 use keyless_p2p::cosigners::Names;
-use keyless_signer::schema::approval::Approval;
+use keyless_signer::schema::approval::Question;
 use keyless_wallet::approval_request;
 use tss_wallet::MemberId;
 
@@ -37,7 +37,7 @@ impl Observer for Reporter {
         metrics().dropped();
     }
 
-    fn approval_requested(&self, wallet: &str, member: &MemberId, id: &[u8; 32], approval: &Approval) {
+    fn approval_requested(&self, wallet: &str, member: &MemberId, id: &[u8; 32], approval: &Question) {
         self.alerts.request_opened(|| {
             let mut row = approval_request(Some(wallet), member, id, approval);
             // A message to be signed stays exactly as it is.

@@ -4,8 +4,8 @@ use std::sync::{Arc, Weak};
 
 use bitcoin::{BlockHash, Network};
 use keyless_p2p::cosigners::{Carrier, Events};
-use keyless_signer::policy::approvals::AnswerError;
-use keyless_signer::schema::approval::{Answer, Approval};
+use keyless_signer::policy::questions::AnswerError;
+use keyless_signer::schema::approval::{Answer, Question};
 use parking_lot::Mutex;
 use tokio::task::AbortHandle;
 use tss_wallet::{MemberId, SessionId, SigningIdentity, WalletId};
@@ -151,7 +151,7 @@ impl Cosigner {
     }
 
     /// The requests to join a wallet that wait for the operator.
-    pub fn open_joins(&self) -> Vec<([u8; 32], Approval)> {
+    pub fn open_joins(&self) -> Vec<([u8; 32], Question)> {
         self.cx.join_approvals.open_joins(self.cx.chain.now())
     }
 

@@ -95,7 +95,7 @@ pub struct Surroundings {
 
 /// The embedded co-signers of one wallet. The first one is this node's own.
 pub struct Embedded {
-    cores: Vec<Arc<Cosigner>>,
+    cosigners: Vec<Arc<Cosigner>>,
     hub: Hub,
 }
 
@@ -124,7 +124,7 @@ impl Embedded {
             })
             .collect::<Result<Vec<_>, EmbeddedError>>()?;
         let hub = Hub::new();
-        let mut cores = Vec::with_capacity(identities.len());
+        let mut cosigners = Vec::with_capacity(identities.len());
         let mut queues = Vec::with_capacity(identities.len());
         for (identity, dir) in identities {
             let (carrier, events) = hub.member(identity.peer_id());
@@ -145,13 +145,13 @@ impl Embedded {
             if let Some(name) = name {
                 keygen::open_one(cosigner.custody(), name, &dir).await?;
             }
-            cores.push(cosigner);
+            cosigners.push(cosigner);
             queues.push(events);
         }
-        for (cosigner, events) in cores.iter().zip(queues) {
+        for (cosigner, events) in cosigners.iter().zip(queues) {
             cosigner.listen(events);
         }
-        Ok(Self { cores, hub })
+        Ok(Self { cosigners, hub })
     }
 
     /// Creates a wallet in an empty directory. Needs a tokio runtime.
@@ -163,7 +163,7 @@ impl Embedded {
     ) -> Result<(Self, Arc<EpochState>), EmbeddedError> {
         let embedded = Self::start(wallet_dir, None, devquorum.members, surroundings).await?;
         invitation.threshold = devquorum.threshold;
-        invitation.members = embedded.cores.iter().map(|cosigner| cosigner.me()).collect();
+        invitation.members = embedded.cosigners.iter().map(|cosigner| cosigner.me()).collect();
         match keygen::create(embedded.own().key_generation(), invitation).await {
             Ok(share_state) => Ok((embedded, share_state)),
             Err(error) => {
@@ -182,7 +182,7 @@ impl Embedded {
         // A backup has no directories for co-signers that have left, so positions may have gaps.
         let members = (2..=MAX_MEMBERS).rev().find(|position| member_dir(wallet_dir, *position).is_dir()).unwrap_or(1);
         let embedded = Self::start(wallet_dir, Some(name), members, surroundings).await?;
-        for cosigner in &embedded.cores {
+        for cosigner in &embedded.cosigners {
             keygen::resolve_pending(cosigner.key_generation()).await;
         }
         let share_state = embedded.own().states().into_iter().next();
@@ -198,21 +198,21 @@ impl Embedded {
     /// The co-signer that coordinates for this node.
     pub fn own(&self) -> &Arc<Cosigner> {
         // Never empty: there is one co-signer per member, and there are at least two members.
-        &self.cores[0]
+        &self.cosigners[0]
     }
 
-    pub fn cores(&self) -> &[Arc<Cosigner>] {
-        &self.cores
+    pub fn cosigners(&self) -> &[Arc<Cosigner>] {
+        &self.cosigners
     }
 
     /// The shares of all co-signers but this node's own.
     pub fn other_states(&self) -> impl Iterator<Item = Arc<EpochState>> {
-        self.cores.iter().skip(1).flat_map(|cosigner| cosigner.states())
+        self.cosigners.iter().skip(1).flat_map(|cosigner| cosigner.states())
     }
 
     pub fn devquorum(&self) -> Devquorum {
         let threshold = self.own().states().first().map_or(2, |share_state| share_state.threshold());
-        Devquorum { threshold, members: u8::try_from(self.cores.len()).unwrap_or(u8::MAX) }
+        Devquorum { threshold, members: u8::try_from(self.cosigners.len()).unwrap_or(u8::MAX) }
     }
 
     /// The in-memory network between the co-signers, for tests that partition it.
@@ -221,12 +221,12 @@ impl Embedded {
     }
 
     pub fn members(&self) -> Vec<MemberId> {
-        self.cores.iter().map(|cosigner| cosigner.me()).collect()
+        self.cosigners.iter().map(|cosigner| cosigner.me()).collect()
     }
 
     /// Stops all embedded co-signers. Takes a few seconds at most.
     pub async fn stop(&self) {
-        for cosigner in &self.cores {
+        for cosigner in &self.cosigners {
             cosigner.stop().await;
         }
     }

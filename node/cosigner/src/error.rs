@@ -5,8 +5,8 @@ mod missing;
 
 use bitcoin::OutPoint;
 use keyless_signer::error::state::StateError;
-use keyless_signer::wire::course::Ending;
 use keyless_signer::wire::refusal::Refusal;
+use keyless_signer::wire::request_facts::Ending;
 use tss_wallet::SessionId;
 use tss_wallet::text::escape_controls;
 

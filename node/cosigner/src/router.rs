@@ -215,7 +215,7 @@ impl Router {
                 older_members::on_labels(&cx.shares, &cx.host, from, &header, fill, &labels)
             }
             Message::Reshare(proposal) => {
-                displaced::make_way_for_peer(cx.share_changes(), &proposal.facts.name).await;
+                displaced::make_way_for_peer(cx.share_changes(), &proposal.invitation.name).await;
                 reshare::on_proposal(cx.share_changes(), from, header, &proposal).await
             }
             Message::AskRepair { name, lost } => {

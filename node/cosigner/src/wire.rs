@@ -203,7 +203,7 @@ pub struct Proposal {
     pub version: u32,
     pub kind: ReshareKind,
     /// The wallet's description, with the new threshold and members.
-    pub facts: Invitation,
+    pub invitation: Invitation,
     /// The ceremony that created the wallet.
     pub made_by: SessionId,
     /// The public keys of the current epoch, with their certificate.

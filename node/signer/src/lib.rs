@@ -1,5 +1,102 @@
 //! The signer: the daemon's only holder of an open key share, and its only source of a partial signature.
 //!
+//! # From a request to a signature
+//!
+//! Every member that signs takes these steps by itself, the coordinator too. A partial signature leaves only if all of them pass.
+//! Each step returns a value that the next one needs, and that no other code can make.
+//!
+//! ## 1. The request is checked
+//!
+//! The co-signer passes the whole transaction or message, never a hash, to [`Checked::new`](validate::checked::Checked::new).
+//! That computes the hashes to sign, the fee and the request id from this member's own keys, chain and mempool. It refuses unless:
+//!
+//! - the request decodes, is within the size limits, and names no coin or signature twice;
+//! - no stated coin contradicts this node's view of it, or its parent transaction;
+//! - each key is the wallet's, and appears in a script that its coin commits to;
+//! - each sighash type is valid, and `SIGHASH_SINGLE` has its output;
+//! - each output that is to count as change has a script which this member derives itself. All other outputs are payments;
+//! - a BIP322 proof commits to its text, and can move no coin.
+//!
+//! ## 2. The gate decides
+//!
+//! [`gate::decide`] turns the checked request into a [`Permit`](gate::Permit). It requires, in this order:
+//!
+//! 1. **The idempotency key**, if it is new to this wallet, was not used in a predecessor or successor.
+//! 2. **The share is current.** It is not rolled back, held as a standby, or restored and still unconfirmed.
+//! 3. **The policy admits the keys:** a key that signs by the other scheme, and the descriptor whose change was recognized.
+//! 4. **The rollback check is done.** Since the start, t−1 peers have reported this member's signing counter. Embedded members
+//!    skip this.
+//! 5. **The mempool would accept the transaction,** if the policy has `test_acceptance`. [`validate::mempool`] has the exceptions.
+//! 6. **The request stands** (`gate/rules.rs`). It was checked for this wallet and member. This member, the coordinator and the
+//!    origin are neither suspended here nor removed, and the origin is in the roster. This operator has not rejected the request,
+//!    the wallet is not frozen, and the request is neither withdrawn nor expired.
+//! 7. **A policy exists and does not refuse** (`policy/enforcer/decision.rs`). [`tss_wallet::policy`] has its rules and limits. It
+//!    judges a delegated request as the coordinator's and as the origin's. Outputs to a retired wallet's successor count like
+//!    change ([`gate::successor`]). Only regtest has a policy by default.
+//! 8. **This operator has approved,** if the policy asks for that, the request is delegated, or there is a
+//!    [`Concern`](schema::approval::Concern). The approval has not expired, covers every concern, and comes from a distinct user
+//!    where the policy needs one.
+//! 9. **Each other member that the policy names has signed an approval** of this request id, which has not expired. That member is
+//!    not excluded, has neither rejected the request nor suspended its origin, and has a distinct user where the policy needs one.
+//!
+//! A request that waits for an approval is refused, and its coordinator asks again. A permit reserves its amount in the limits.
+//!
+//! ## 3. A machine signs
+//!
+//! A [`machine`] consumes the permit, and signs only that permit's hashes. It requires:
+//!
+//! - an unlocked share. This member's own call may [finish](machine::KeptUnlocked) with the share that it began with;
+//! - if another member has chosen the signers, that none of them is suspended here or removed;
+//! - for ECDSA, that no signer is banned, at every step and again when a reply is queued;
+//! - for one-round Schnorr signing, unused nonces that were issued to this coordinator. They are consumed whatever follows.
+//!
+//! ## 4. The last check
+//!
+//! The machine withholds the partial signature, runs its driver's veto, and calls [`Permit::commit`](gate::Permit::commit):
+//!
+//! 1. The wallet watches the change addresses, within the coordinator's quota.
+//! 2. For another member's request, the wallet is still held and unlocked, and its current roster has the coordinator.
+//! 3. The gate's conditions 2, 3 and 5 still hold.
+//! 4. Under an idempotency key, the transaction is the one signed last, or shares a coin with all earlier ones. Condition 1 holds.
+//! 5. Conditions 6 to 9 still hold, given all that was signed meanwhile.
+//! 6. The decision, the charge against the limits and the idempotency key are durable. A failed write refuses the request.
+//!
+//! Then the signing counter is queued for the peers, and the machine yields the partial signature.
+//!
+//! # What is left to the co-signer and the rest of the node
+//!
+//! - **Further refusals.** Drivers limit sessions, match epochs and reserve coins. They veto a signature whose coin is taken or
+//!   whose request has ended. None of this can allow what the steps above refuse.
+//! - **The choice of signers** for an attempt that this member coordinates.
+//! - **Consent to ceremonies.** A reshare deals this share to its new holders, and needs no permit ([`share::ceremony`]).
+//! - **The transport.** It authenticates the coordinator, and encrypts the ceremonies' messages.
+//! - **Operators' authentication.** The signer obeys any caller that sets a policy, answers a question, lifts a freeze, a
+//!   suspension or a ban, or names a backup's recovery key. It takes the user's name from [`env::caller`].
+//! - **Evidence from peers.** The co-signer verifies and passes on facts, freezes, counters and proofs of later epochs. It also
+//!   ends a standby's hold, and confirms a restored share. A published record that is missing or unreadable stops no signature.
+//! - **True answers** from [`Node`](node::Node), [`Chain`](env::Chain) and [`Replica`](state::replica::Replica), and leaving the
+//!   signer's rows alone. All crates share one process and one database.
+//!
+//! # Terms
+//!
+//! - **Co-signer:** the crate that talks to the other members. Its *drivers* carry the machines' messages.
+//! - **Coordinator:** the member that collects the partial signatures. The **origin**, or *asker*, is the member on which the
+//!   request was made. The two differ if the origin has *delegated* the request.
+//! - **Request id:** the hash of the wallet, what is signed, unusual sighash types and the idempotency key. Answers are bound to it.
+//! - **Question:** a request as it is stored for this member's operator, with the answer. A **concern** is a reason for a question
+//!   other than a policy rule. A **signed approval** proves an answer to other members.
+//! - **Enforcer:** the owner of the policy, its record of spends, the questions, the signing counter and the audit log.
+//! - **Release:** the moment at which a partial signature leaves. With a version number, a release of Keyless.
+//! - **Signing counter:** counts what a member must not forget. Peers store it, and so can reveal a *rollback* of the disk.
+//! - **Fact:** a signed, replicated claim of one member. A request's **record** is made of facts.
+//! - **Epoch:** one dealing of the shares. Its *roster* is its members and threshold.
+//! - **Excluded:** *suspended* by this operator, or *removed* by a later epoch. A **ban** stops only ECDSA with one member.
+//! - **Treasury:** a wallet with its *relatives*: the predecessors that were retired for it, and its successors.
+//! - **Loose:** signed with a sighash type that lets others change the transaction.
+//! - **Mark:** the high-water mark of an address chain, which is its first index that is not *leased* to a member.
+//!
+//! # Modules
+//!
 //! Each module imports only those above it in this table. A test enforces that.
 //!
 //! | Module | Holds |
@@ -19,6 +116,7 @@
 //! | [`gate`] | the decision on a request, and its permit |
 //! | [`machine`] | the signing machines |
 #![forbid(unsafe_code)]
+#![deny(missing_docs)]
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::panic))]
 
 pub mod env;

@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::wire::course::Ending;
+use crate::wire::request_facts::Ending;
 
 /// Where a request stands. `is_released` means that the asker's partial signature has left it, or that a delegate has the request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,6 +69,7 @@ impl State {
     pub fn after(self, event: Event) -> Self {
         use State::{Ended, Running, Unsettled, Waiting};
         match (self, event) {
+            // A payment cannot be undone.
             (paid @ Ended(Ending::Paid(_)), _) => paid,
             // A request that has taken effect says so, however it had ended.
             (_, Event::End(ending @ (Ending::Paid(_) | Ending::Done))) => Ended(ending),
@@ -78,6 +79,7 @@ impl State {
                 Event::End(cause @ (Ending::Expired | Ending::Failed(_))),
             ) => Self::waiting(expires, is_released)
                 .after(Event::End(Ending::Rejected(format!("{reason}; afterwards {cause}")))),
+            // A released partial signature cannot be recalled, so the request is unsettled until it is paid or conflicted.
             (Running { is_released: true } | Waiting { is_released: true, .. }, Event::End(ending)) => {
                 Unsettled(ending)
             }
@@ -90,6 +92,8 @@ impl State {
             (Waiting { expires, is_released, .. }, Event::Rejection(rejection)) => {
                 Waiting { expires, is_released, rejection }
             }
+
+            // After a release, a transaction with other coins could confirm beside the first.
             (Waiting { is_released: false, rejection: None, .. }, Event::Reselect) => Self::NEW,
             (waiting @ Waiting { expires, .. }, Event::Clock(now)) if now >= expires => {
                 waiting.after(Event::End(Ending::Expired))
@@ -103,7 +107,9 @@ impl State {
     /// Applies an event, and returns whether the state has changed.
     pub fn apply(&mut self, event: Event) -> bool {
         let next = self.clone().after(event);
-        std::mem::replace(self, next) != *self
+        let has_changed = next != *self;
+        *self = next;
+        has_changed
     }
 
     /// Why nothing more is done for the request. `None` while it is open.

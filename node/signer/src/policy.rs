@@ -1,5 +1,5 @@
 //! This member's policy, its record of what it has signed, and its operator's answers.
 
-pub mod approvals;
 pub mod descriptors;
 pub mod enforcer;
+pub mod questions;

@@ -14,7 +14,7 @@ use std::time::Duration;
 use bitcoin::{Amount, Block, BlockHash, Network, OutPoint, Script, ScriptBuf, Transaction, TxOut, Txid};
 use keyless_cosigner::env::chain::Chain;
 use keyless_wallet::chain_view::{
-    Ancestry, BlockFacts, BlockRef, ChainView, Estimate, MempoolEntry, MempoolRefusal, PoolMark, Tested, Utxo,
+    Ancestry, BlockFacts, BlockRef, ChainView, Estimate, MempoolEntry, MempoolRefusal, MempoolState, Tested, Utxo,
 };
 use keyless_wallet::{ChainFeed, FeedEvent};
 use tokio::runtime::{Handle, RuntimeFlavor};
@@ -441,8 +441,8 @@ impl Chain for FakeChain {
         if self.takes_signed.load(Ordering::Relaxed) { Tested::Accepted } else { Tested::ScriptsFail }
     }
 
-    fn pool_mark(&self) -> Option<PoolMark> {
-        Some(PoolMark { tip: self.tip().hash, sequence: self.state().changes })
+    fn mempool_state(&self) -> Option<MempoolState> {
+        Some(MempoolState { tip: self.tip().hash, sequence: self.state().changes })
     }
 }
 

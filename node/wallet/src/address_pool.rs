@@ -114,11 +114,13 @@ impl AddressPool {
             // The lease waits for links too, but would keep a closed wallet open meanwhile.
             tokio::select! {
                 biased;
-                () = link_wait::for_threshold(keys.quorum.core().links(), &keys.share_state) => {}
+                () = link_wait::for_threshold(keys.quorum.cosigner().links(), &keys.share_state) => {}
                 () = self.closed() => return Ok(()),
             }
             let mut leased = Vec::new();
-            for range in address_lease::lease(keys.quorum.core().address_leases(), &keys.share_state, &counts).await? {
+            for range in
+                address_lease::lease(keys.quorum.cosigner().address_leases(), &keys.share_state, &counts).await?
+            {
                 missing.entry(range.chain).and_modify(|count| *count = count.saturating_sub(range.count));
                 leased.push((range.chain, range.first..range.first.saturating_add(range.count)));
             }
@@ -224,7 +226,7 @@ impl AddressPool {
         *self.in_use.lock() = Some(chain);
         // The other members hear of every label, and a large pool would not slow the caller down.
         if let Some(keys) = self.quorum.keys() {
-            link_wait::pace(keys.quorum.core().peers(), keys.share_state.members()).await;
+            link_wait::pace(keys.quorum.cosigner().peers(), keys.share_state.members()).await;
         }
         self.with_pool(chain, |wallet| wallet.new_address(label, kind)).await.map(|reserved| reserved.address)
     }

@@ -7,10 +7,10 @@ use keyless_cosigner::protocol::rollback;
 use keyless_cosigner::wire::{Message, SessionHeader};
 use keyless_cosigner::{Cosigner, EpochState, peer_name};
 use keyless_signer::gate;
-use keyless_signer::policy::approvals::AnswerError;
+use keyless_signer::policy::questions::AnswerError;
 use keyless_signer::records::{record, rejections};
 use keyless_signer::schema::approval::{Answer, Concern};
-use keyless_signer::wire::course::Ending;
+use keyless_signer::wire::request_facts::Ending;
 use tss_wallet::{MemberId, SessionId};
 
 use crate::database::DatabaseError;
@@ -67,7 +67,7 @@ pub(crate) fn answer_for_share(
     answer: &Answer,
 ) -> Result<Vec<String>, ApprovalError> {
     let request = <[u8; 32]>::from_hex(id).map_err(|_| ApprovalError::UnknownRequest)?;
-    let now = keys.quorum.core().chain().now();
+    let now = keys.quorum.cosigner().chain().now();
     let ending = local_cosigners(keys)
         .iter()
         .find_map(|(cosigner, state)| requests::ending(cosigner.latest_requests(), state, &request, now));
@@ -76,7 +76,7 @@ pub(crate) fn answer_for_share(
         let mut is_withdrawn = false;
         for (cosigner, share_state) in local_cosigners(keys) {
             // After a restore, only the replicated record has the rejection.
-            let is_on_record = rejections::is_indexed(cosigner.me(), &share_state, &request, now);
+            let is_on_record = rejections::is_indexed(&share_state, &request, now);
             if share_state.enforcer().withdraw_rejection(&request, now).map_err(DatabaseError::from)? || is_on_record {
                 requests::withdraw_answer(cosigner.publishing(), &share_state, &request);
                 rollback::announce(cosigner.peers(), &share_state);
@@ -94,7 +94,7 @@ pub(crate) fn answer_for_share(
             known = rejections::to_overrule(&cosigner.signer(), &share_state, &request);
             // Among embedded co-signers, every rejection is the one operator's own. An operator who takes one back knows of it too.
             if !matches!(keys.quorum, Quorum::Embedded(_))
-                && rejections::own(cosigner.me(), &share_state, &request, now).is_none()
+                && rejections::own(&share_state, &request, now).is_none()
                 && let Some(warning) = show_unseen(cosigner.me(), &share_state, &request, &known)
             {
                 return Ok(vec![warning]);
@@ -119,7 +119,7 @@ pub(crate) fn answer_for_share(
             Err(AnswerError::Unknown) => others.push(share_state),
             Err(AnswerError::Expired) => return Err(ApprovalError::Expired),
             Err(AnswerError::OwnRequest(user)) => return Err(ApprovalError::OwnRequest(user)),
-            Err(AnswerError::Holding(error)) => return Err(ApprovalError::Database(error.into())),
+            Err(AnswerError::Storage(error)) => return Err(ApprovalError::Database(error.into())),
         }
     }
     // Embedded co-signers share one operator and may receive the request at different times, so pass the answer on
@@ -171,7 +171,7 @@ fn is_in_ledger(ledger: &SharedLedger, share_state: &EpochState, request: &[u8; 
 
 /// Checks the approver, and publishes a replacement before its approval can be used.
 fn prepare_approval(cosigner: &Cosigner, share_state: &EpochState, request: &[u8; 32]) -> Result<(), ApprovalError> {
-    let Some((question, _)) = share_state.enforcer().approval(request) else { return Ok(()) };
+    let Some((question, _)) = share_state.enforcer().question_with_askers(request) else { return Ok(()) };
     let cx = cosigner.signer();
     let others = gate::other_approvers(&cx, share_state, request).unwrap_or_default();
     if let Some(user) = share_state.enforcer().repeated_approver(&others) {

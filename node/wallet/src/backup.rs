@@ -117,7 +117,7 @@ impl Backup {
             tracing::warn!(wallet = self.ledger.name(), %error, "the backup was written, but could not be recorded");
         }
         if let Some(Keys { quorum, share_state }) = &self.quorum.keys() {
-            publish_copies(quorum.core().publishing(), share_state);
+            publish_copies(quorum.cosigner().publishing(), share_state);
         }
         Ok(())
     }

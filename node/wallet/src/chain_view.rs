@@ -8,7 +8,7 @@ use bitcoin::{Amount, Block, BlockHash, OutPoint, Script, ScriptBuf, Transaction
 use keyless_rpc::wallet::backend::FeeReason;
 use tss_wallet::wallet::spend::fees::FeeRate as PerKvb;
 
-pub use keyless_cosigner::env::chain::{BlockFacts, BlockRef, Chain, MempoolRefusal, PoolMark, Tested};
+pub use keyless_cosigner::env::chain::{BlockFacts, BlockRef, Chain, MempoolRefusal, MempoolState, Tested};
 
 /// An unspent output, the height of its block and its script.
 pub type Utxo = (OutPoint, u32, ScriptBuf);

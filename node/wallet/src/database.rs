@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use keyless_signer::error::facts::FactError;
 use keyless_signer::error::state::StateError;
-use keyless_signer::policy::approvals::AnswerError;
+use keyless_signer::policy::questions::AnswerError;
 use tss_wallet::audit::AuditError;
 use tss_wallet::store::{StoreError, reports_full_disk};
 use tss_wallet::wallet::WalletError;

@@ -51,7 +51,7 @@ pub(crate) fn export(ledger: &SharedLedger, keys: &Keys) -> Option<FallbackExpor
         change: chains.descriptor(CHANGE)?.to_owned(),
         last_index: leased.saturating_add(EXPORT_MARGIN),
         // The wallet's creator chose its birthday. One in the future would make the holder's scan skip coins.
-        birth_time: birth_time.unwrap_or(0).min(keys.quorum.core().chain().now()),
+        birth_time: birth_time.unwrap_or(0).min(keys.quorum.cosigner().chain().now()),
         first_address: Address::from_script(&first.script, share_state.public().network).ok()?,
     };
     let mut batch = Batch::new();
@@ -88,7 +88,7 @@ pub(crate) fn warnings(ledger: &SharedLedger, keys: &Keys) -> Vec<Warning> {
         warnings.push(due.open.advise(warning, |warning| with_remedy(warning).explain(" Locked coins count too.")));
     }
     if let Some(blocks) = due.next_in {
-        let time = utc_time(keys.quorum.core().chain().now().saturating_add(u64::from(blocks) * BLOCK_SECONDS));
+        let time = utc_time(keys.quorum.cosigner().chain().now().saturating_add(u64::from(blocks) * BLOCK_SECONDS));
         let message = format!(
             "The fallback key can soon spend {} BTC, starting around {} (blocks left: {blocks}).",
             money(due.near.amount),

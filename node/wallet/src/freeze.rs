@@ -16,7 +16,7 @@ use crate::{releases, warnings};
 /// The members that this node's operator runs, its own first.
 fn local_members(keys: &Keys) -> Vec<(&Arc<Cosigner>, Arc<EpochState>)> {
     let cosigners = match &keys.quorum {
-        Quorum::Embedded(embedded) => embedded.cores(),
+        Quorum::Embedded(embedded) => embedded.cosigners(),
         Quorum::Network(cosigner) => std::slice::from_ref(cosigner),
     };
     cosigners.iter().filter_map(|cosigner| Some((cosigner, cosigner.state(&keys.share_state.wallet())?))).collect()

@@ -20,12 +20,12 @@ use crate::ledger::SharedLedger;
 use crate::quorum::{Keys, Quorum};
 
 pub(crate) fn verdict(ledger: &SharedLedger, catch_up: &CatchUp, keys: &Keys) -> Health {
-    let (share_state, me) = (&keys.share_state, keys.quorum.core().me());
+    let (share_state, me) = (&keys.share_state, keys.quorum.cosigner().me());
     let (total, needed) = (share_state.members().len(), usize::from(share_state.threshold()));
     let failure = write_failure(ledger, Some(keys));
     let mut members = Members::of(keys, failure.as_ref());
     for (member, theirs) in catch_up.stalled_members() {
-        let mine = keys.quorum.core().chain().tip().height;
+        let mine = keys.quorum.cosigner().chain().tip().height;
         members.unready.entry(member).or_insert_with(|| Unready::stalled(theirs, mine));
     }
     // While too few members are ready, their own states say more.
@@ -70,7 +70,7 @@ pub(crate) fn write_failure(ledger: &SharedLedger, keys: Option<&Keys>) -> Optio
     ledger.db().write_failure().or_else(|| {
         let Quorum::Embedded(embedded) = &keys?.quorum else { return None };
         let of_cosigner = |cosigner: &Cosigner| cosigner.states().iter().find_map(|state| state.db().write_failure());
-        embedded.cores().iter().find_map(|cosigner| of_cosigner(cosigner))
+        embedded.cosigners().iter().find_map(|cosigner| of_cosigner(cosigner))
     })
 }
 
@@ -85,7 +85,7 @@ fn member_reason(member: &MemberId, unready: &Unready, is_critical: bool) -> Hea
 
 /// The main reason why this node gets nothing signed.
 fn obstacle(Keys { quorum, share_state }: &Keys, members: &Members, failure: Option<&WriteFailure>) -> Option<String> {
-    let (me, needed) = (quorum.core().me(), usize::from(share_state.threshold()));
+    let (me, needed) = (quorum.cosigner().me(), usize::from(share_state.threshold()));
     let too_few = |requirement: Requirement| {
         let lacking = members.unready.iter().filter(|(member, why)| **member != me && why.lacks <= requirement);
         let count = share_state.members().len() - lacking.count();
@@ -105,7 +105,7 @@ fn signers_apart(Keys { quorum, share_state }: &Keys, members: &Members) -> Opti
     let (needed, suspensions) = (usize::from(share_state.threshold()) - 1, share_state.known_suspensions());
     let mut apart = Vec::from_iter(suspensions.iter().map(|suspension| (suspension.by, suspension.member)));
     for one in &ready {
-        let link = quorum.core().carrier().link(&peer_id_of(one.0));
+        let link = quorum.cosigner().carrier().link(&peer_id_of(one.0));
         let Some(links) = link.and_then(|link| link.remote_links) else { continue };
         let unlinked = ready.iter().filter(|other| links.iter().all(|link| link.peer != peer_id_of(other.0)));
         apart.extend(unlinked.map(|other| (*one, *other)));

@@ -43,7 +43,7 @@ impl Lineage {
     pub fn hand_over_if_embedded(&self, keys: &Keys) {
         if matches!(keys.quorum, Quorum::Embedded(_)) {
             for relative in self.relatives(keys).iter().filter(|relative| relative.is_predecessor) {
-                handover::publish(keys.quorum.core().publishing(), &relative.share_state, &keys.share_state);
+                handover::publish(keys.quorum.cosigner().publishing(), &relative.share_state, &keys.share_state);
             }
         }
     }
@@ -53,7 +53,7 @@ impl Lineage {
         let loaded = Vec::from_iter(opened.iter().filter_map(|(ledger, quorum)| {
             Some((ledger.upgrade().filter(|ledger| !ledger.is_closed())?, quorum.upgrade()?.keys()?.share_state))
         }));
-        let held = keys.quorum.core().states().into_iter().chain(loaded.iter().map(|(_, state)| Arc::clone(state)));
+        let held = keys.quorum.cosigner().states().into_iter().chain(loaded.iter().map(|(_, state)| Arc::clone(state)));
         let with_ledger = |lineage::Relative { share_state, is_predecessor }| {
             let ledger = loaded.iter().find(|(_, other)| other.wallet() == share_state.wallet());
             let ledger = ledger.map(|(ledger, _)| Arc::clone(ledger));

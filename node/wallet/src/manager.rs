@@ -254,7 +254,7 @@ impl WalletManager {
     }
 
     fn maintain_backups(&self) {
-        if let Some(cosigner) = self.member.core() {
+        if let Some(cosigner) = self.member.cosigner() {
             let mut names = Vec::from_iter(cosigner.states().iter().map(|state| state.name().to_owned()));
             names.retain(|name| !self.registry.is_in_use(name));
             self.unloaded_backups.maintain(cosigner, names);
@@ -326,7 +326,7 @@ impl WalletManager {
 
     /// Schedules the first load of wallets that had just been created or joined when the previous process exited.
     fn schedule_first_loads(&self) {
-        let Some(cosigner) = self.member.core() else { return };
+        let Some(cosigner) = self.member.cosigner() else { return };
         for share_state in cosigner.states() {
             let is_new = || {
                 matches!(Wallet::exists(share_state.db()), Ok(false))
@@ -363,12 +363,12 @@ impl WalletManager {
 
     fn apply(&self, event: &Queued) {
         let _applying = self.registry.lock_events();
-        if let (Queued::Event(FeedEvent::TipChanged { height }), Some(cosigner)) = (event, self.member.core()) {
+        if let (Queued::Event(FeedEvent::TipChanged { height }), Some(cosigner)) = (event, self.member.cosigner()) {
             cosigner.carrier().set_height(*height);
             gossip::retry_at_block(cosigner.shares(), cosigner.host(), cosigner.deferred());
         }
         // `invalidateblock` reports no new tip.
-        if let (Queued::Event(FeedEvent::BlockDisconnected { .. }), Some(cosigner)) = (event, self.member.core()) {
+        if let (Queued::Event(FeedEvent::BlockDisconnected { .. }), Some(cosigner)) = (event, self.member.cosigner()) {
             cosigner.carrier().set_height(self.node.chain.tip().height);
         }
         let wallets = self.registry.all();
@@ -388,7 +388,7 @@ impl WalletManager {
                 verdicts.push(loaded.broadcaster.verdict(&wallet, &tx, Initiator::ThisNode));
             }
         }
-        if let Some(cosigner) = self.member.core() {
+        if let Some(cosigner) = self.member.cosigner() {
             for share in cosigner.states().iter().filter(|share| self.registry.by_id(share.wallet()).is_none()) {
                 if !share.facts().versions(Topic::TRANSACTION, txid.as_ref()).is_ok_and(|facts| facts.is_empty()) {
                     verdicts.push(MemberView::unloaded(cosigner, share).verdict(&tx, Initiator::ThisNode));
@@ -404,23 +404,23 @@ impl WalletManager {
     }
 
     /// This node's co-signer, if it has one.
-    pub fn core(&self) -> Option<&Arc<Cosigner>> {
-        self.member.core()
+    pub fn cosigner(&self) -> Option<&Arc<Cosigner>> {
+        self.member.cosigner()
     }
 
     /// Why one of this node's wallets cannot sign now, or `None` if all can.
     pub fn not_ready(&self) -> Option<String> {
-        readiness::obstacle(&self.node.options, &self.registry, self.member.core().map(Arc::as_ref))
+        readiness::obstacle(&self.node.options, &self.registry, self.member.cosigner().map(Arc::as_ref))
     }
 
     /// Collects the metrics of all loaded wallets.
     pub fn snapshot(&self) -> Snapshot {
         let loaded = self.registry.all();
-        let mut cosigners_in_use: Vec<Arc<Cosigner>> = self.member.core().cloned().into_iter().collect();
+        let mut cosigners_in_use: Vec<Arc<Cosigner>> = self.member.cosigner().cloned().into_iter().collect();
         let mut wallets = Vec::new();
         for wallet in &loaded {
             let Some(keys) = wallet.keys() else { continue };
-            let cosigner = keys.quorum.core();
+            let cosigner = keys.quorum.cosigner();
             if !cosigners_in_use.iter().any(|known| Arc::ptr_eq(known, cosigner)) {
                 cosigners_in_use.push(Arc::clone(cosigner));
             }
@@ -460,7 +460,7 @@ impl WalletManager {
         let ended = self.node.env.spawn(async move || {
             this.prune_lock.begin_shutdown();
             this.unloaded_backups.close().await;
-            if let Some(cosigner) = this.member.core() {
+            if let Some(cosigner) = this.member.cosigner() {
                 cosigner.stop().await;
             }
             if !this.registry.names().is_empty() {

@@ -83,7 +83,7 @@ impl Membership {
     /// `resharequorum`.
     pub(crate) async fn reshare(&self, threshold: u16, members: &[String]) -> Result<Redealt, MembershipError> {
         let keys = self.quorum.signing_keys()?;
-        let cosigner = keys.quorum.core();
+        let cosigner = keys.quorum.cosigner();
         let members = members
             .iter()
             .map(|text| {
@@ -108,7 +108,8 @@ impl Membership {
         let keys = self.quorum.signing_keys()?;
         let member = parse_member(peerid).filter(|member| keys.share_state.index_of(member).is_some());
         let member = member.ok_or_else(|| MembershipError::NotAMember(peerid.to_owned()))?;
-        removal::readmit(keys.quorum.core().transport(), &keys.share_state, &member).map_err(DatabaseError::from)?;
+        removal::readmit(keys.quorum.cosigner().transport(), &keys.share_state, &member)
+            .map_err(DatabaseError::from)?;
         Ok(())
     }
 
@@ -121,14 +122,14 @@ impl Membership {
 /// Runs a change of shares, whether or not the wallet is loaded.
 pub(crate) async fn change(keys: &Keys, wallet: &str, goal: Goal) -> Result<Redealt, MembershipError> {
     let own = Some(Arc::clone(&keys.share_state));
-    Ok(ceremony_report(&change::request(keys.quorum.core().share_changes(), wallet, own, goal).await?))
+    Ok(ceremony_report(&change::request(keys.quorum.cosigner().share_changes(), wallet, own, goal).await?))
 }
 
 /// Opens the request to give the place of `lost` to `by`.
 pub(crate) fn open_replacement(keys: &Keys, lost: &str, by: &str) -> Result<ReplacementRequest, MembershipError> {
     let member = |text: &str| parse_member(text).ok_or_else(|| MembershipError::NotAMember(text.to_owned()));
     let replacement::Request { id, is_approved, warning } =
-        replacement::open(keys.quorum.core().transport(), &keys.share_state, member(lost)?, member(by)?)?;
+        replacement::open(keys.quorum.cosigner().transport(), &keys.share_state, member(lost)?, member(by)?)?;
     Ok(ReplacementRequest { id: id.to_lower_hex_string(), is_approved, warning })
 }
 
@@ -139,7 +140,7 @@ pub(crate) fn suspend(keys: &Keys, wallet: &str, peerid: &str, reason: Option<&s
     let is_known = |member: &MemberId| keys.share_state.is_suspendable(member) || is_suspended(member);
     let member = parse_member(peerid).filter(is_known);
     let member = member.ok_or_else(|| MembershipError::NotAMember(peerid.to_owned()))?;
-    suspension::suspend(keys.quorum.core().replication(), &keys.share_state, member, reason)
+    suspension::suspend(keys.quorum.cosigner().replication(), &keys.share_state, member, reason)
         .map_err(DatabaseError::from)?;
     let suspended = reason.is_some();
     tracing::warn!(wallet, member = peerid, suspended, reason, "suspension by the operator");

@@ -97,11 +97,12 @@ impl Passphrase {
     /// Runs `act` while no ceremony can replace the share. Resealing must not race with a reshare.
     async fn without_reshare<T>(&self, act: impl FnOnce(&EpochState) -> T) -> Result<T, PassphraseError> {
         let keys = self.quorum.signing_keys()?;
-        let core = keys.quorum.core();
-        let done = reshare::with_ceremony_lock(core.locks(), core.shutdown(), &keys.share_state.wallet(), || {
-            Ok(act(&self.quorum.signing_keys()?.share_state))
-        })
-        .await;
+        let cosigner = keys.quorum.cosigner();
+        let done =
+            reshare::with_ceremony_lock(cosigner.locks(), cosigner.shutdown(), &keys.share_state.wallet(), || {
+                Ok(act(&self.quorum.signing_keys()?.share_state))
+            })
+            .await;
         done.ok_or(PassphraseError::ReshareInProgress)?
     }
 

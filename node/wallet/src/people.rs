@@ -7,7 +7,7 @@ use keyless_api::people::{Directory, Removal};
 use keyless_cosigner::protocol::requests;
 use keyless_rpc::wallet::backend::{Warning, WarningKind};
 use keyless_signer::schema::approval::Answer;
-use keyless_signer::wire::course::Ending;
+use keyless_signer::wire::request_facts::Ending;
 use tss_wallet::audit::{Entry, Kind};
 
 use crate::approvals::answer_for_share;
@@ -23,7 +23,7 @@ pub(crate) fn warning(people: &People) -> Option<Warning> {
 /// Appends a durable entry in the current user's name.
 pub(crate) fn log(Keys { quorum, share_state }: &Keys, outcome: &str, detail: &str) {
     let entry = Entry {
-        time: quorum.core().chain().now(),
+        time: quorum.cosigner().chain().now(),
         // Earlier releases could neither open nor verify a log with a new kind.
         kind: Kind::Policy,
         request: None,
@@ -42,7 +42,7 @@ pub(crate) fn log(Keys { quorum, share_state }: &Keys, outcome: &str, detail: &s
 
 /// Turns a user's unused approvals into rejections. Only a rejection also voids the signed approvals that other members hold.
 pub(crate) fn withdraw_approvals(keys: &Keys, user: &str, removal: &mut Removal) {
-    let cosigner = keys.quorum.core();
+    let cosigner = keys.quorum.cosigner();
     let enforcer = keys.share_state.enforcer();
     let now = cosigner.chain().now();
     let rejection = Answer::Rejected(format!("{user} had approved it, and was removed"));

@@ -54,13 +54,13 @@ pub(crate) fn local_cosigners(keys: &Keys) -> Vec<(Arc<Cosigner>, Arc<EpochState
     let own = |cosigner: &Arc<Cosigner>| cosigner.state(&wallet).map(|share_state| (Arc::clone(cosigner), share_state));
     match &keys.quorum {
         Quorum::Network(cosigner) => vec![(Arc::clone(cosigner), Arc::clone(&keys.share_state))],
-        Quorum::Embedded(embedded) => embedded.cores().iter().filter_map(own).collect(),
+        Quorum::Embedded(embedded) => embedded.cosigners().iter().filter_map(own).collect(),
     }
 }
 
 /// Checks the descriptors that a policy registers, before it is stored or shown.
 pub(crate) fn check_descriptors(keys: &Keys, policy: &FullPolicy) -> Result<(), PolicyError> {
-    let (texts, engine) = (&policy.extensions.descriptors, keys.quorum.core().chain().scripts());
+    let (texts, engine) = (&policy.extensions.descriptors, keys.quorum.cosigner().chain().scripts());
     if texts.len() > MAX_DESCRIPTORS {
         return Err(PolicyError::Descriptors);
     }
@@ -127,7 +127,7 @@ impl PolicyControl {
         coordinator: Option<MemberId>,
     ) -> Result<(PolicyAnswer, Vec<MemberId>), PolicyError> {
         let keys = self.quorum.signing_keys()?;
-        let cosigner = keys.quorum.core();
+        let cosigner = keys.quorum.cosigner();
         let subject = self.signer.psbt_subject(&psbt)?;
         let coordinator = coordinator.unwrap_or_else(|| cosigner.me());
         let checked = Checked::new(cosigner.chain().as_ref(), &keys.share_state, coordinator, &subject, None);
@@ -157,7 +157,7 @@ impl PolicyControl {
             Err(refusal) => ("refuse", None, Some(refusal)),
         };
         decision.clone_into(&mut answer.decision);
-        let unconfirmed = || gate::policy_concern(cosigner.me(), &keys.share_state).map(|concern| concern.to_string());
+        let unconfirmed = || gate::policy_concern(&keys.share_state).map(|concern| concern.to_string());
         let hint = if loses_change { CHANGE_COUNTS_AS_PAYMENT } else { "" };
         answer.rule = rule;
         answer.reason = reason.map(|reason| format!("{reason}{hint}")).or_else(unconfirmed);
@@ -171,7 +171,7 @@ impl PolicyControl {
     pub(crate) fn verify_audit_log(&self) -> Result<AuditCheck, PolicyError> {
         let keys = self.quorum.signing_keys()?;
         let (head, checked) = keys.share_state.enforcer().verify().map_err(DatabaseError::from)?;
-        let signature = head.sign(&keys.share_state.wallet(), keys.quorum.core().identity());
+        let signature = head.sign(&keys.share_state.wallet(), keys.quorum.cosigner().identity());
         Ok(AuditCheck {
             entries: head.entries,
             head: head.hash.to_lower_hex_string(),

@@ -26,7 +26,7 @@ pub enum Quorum {
 
 impl Quorum {
     /// Returns this node's own co-signer.
-    pub fn core(&self) -> &Arc<Cosigner> {
+    pub fn cosigner(&self) -> &Arc<Cosigner> {
         match self {
             Self::Embedded(embedded) => embedded.own(),
             Self::Network(cosigner) => cosigner,
@@ -46,13 +46,13 @@ impl Keys {
     pub(crate) fn successor_name(&self) -> Option<String> {
         let retirement = self.share_state.retirement();
         let wallet = retirement.retired_for()?;
-        let held = self.quorum.core().state(&wallet).map(|held| held.name().to_owned());
+        let held = self.quorum.cosigner().state(&wallet).map(|held| held.name().to_owned());
         Some(held.or(retirement.successor().map(|stored| stored.name)).unwrap_or_else(|| wallet.to_string()))
     }
 
     /// Whether a script is a receiving address of that successor.
     pub(crate) fn successor_owns(&self, script: &Script) -> bool {
-        successor_scripts(&self.quorum.core().signer(), &self.share_state, [script]).is_some()
+        successor_scripts(&self.quorum.cosigner().signer(), &self.share_state, [script]).is_some()
     }
 }
 
@@ -102,7 +102,7 @@ impl QuorumAccess {
     /// the last call.
     pub fn keys(&self) -> Option<Keys> {
         let mut keys = self.lock_keys()?;
-        if let Some(current) = keys.quorum.core().state(&keys.share_state.wallet()) {
+        if let Some(current) = keys.quorum.cosigner().state(&keys.share_state.wallet()) {
             keys.share_state = current;
         }
         Some(keys.clone())

@@ -58,7 +58,7 @@ impl Release {
 
 /// The connected members on a release with known faults. Those without freezes are also named while they are away.
 pub(crate) fn outdated(Keys { quorum, share_state }: &Keys) -> Vec<(MemberId, &'static Release)> {
-    let peers = quorum.core().peers();
+    let peers = quorum.cosigner().peers();
     let without_freezes = outdated_members(peers, share_state);
     let release_of = |member: &MemberId| {
         if without_freezes.contains(member) {

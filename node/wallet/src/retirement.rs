@@ -114,7 +114,7 @@ pub(crate) fn retire(
         return Err(RetirementError::NoBackup(name.to_owned()));
     }
     store(old, Some((name, new)))?;
-    let now = old.quorum.core().chain().now();
+    let now = old.quorum.cosigner().chain().now();
     let effective =
         old.share_state.retirement().successor().and_then(|stored| stored.effective).filter(|time| *time > now);
     let mut warnings = [lacks::wider_access(old, new), lacks::of_share(old, new)].concat();

@@ -108,7 +108,7 @@ impl Signer {
     async fn sign(&self, subject: &Subject, terms: Terms<'_>) -> Result<Vec<Signature>, SigningError> {
         let keys = self.quorum.signing_keys()?;
         self.lineage.hand_over_if_embedded(&keys);
-        Ok(coordinator::sign(keys.quorum.core().signing(), &keys.share_state, subject, terms).await?)
+        Ok(coordinator::sign(keys.quorum.cosigner().signing(), &keys.share_state, subject, terms).await?)
     }
 
     /// Signs a payment whose inputs all belong to generated keys, which needs no engine. Returns the signatures in item order.

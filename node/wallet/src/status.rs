@@ -22,11 +22,11 @@ use crate::warnings;
 
 /// Asks the other online members about their shares, and compares this member's with them.
 pub(crate) async fn quorum_status(keys: &Keys, automatic: &AutomaticBackup) -> QuorumStatus {
-    let (core, share_state) = (keys.quorum.core(), &keys.share_state);
-    status::renew(core.transport(), share_state).await;
+    let (cosigner, share_state) = (keys.quorum.cosigner(), &keys.share_state);
+    status::renew(cosigner.transport(), share_state).await;
     automatic.look().await;
     let Members { mut refusals, reported, is_behind, is_removed, .. } = Members::of(keys, None);
-    refusals.remove(&core.me());
+    refusals.remove(&cosigner.me());
     let epochs = reported.iter().filter_map(|(member, report)| Some((peer_name(member), u64::from(report.epoch?.0))));
     QuorumStatus {
         unready: refusals.into_iter().map(|(member, why)| (peer_name(&member), why.cause)).collect(),
@@ -48,7 +48,7 @@ pub(crate) fn restore_state(Keys { share_state, .. }: &Keys) -> Option<Restored>
 /// Why this member would refuse to sign, if it would.
 pub(crate) fn own_refusal(keys: &Keys) -> Option<String> {
     let mut members = Members::of(keys, keys.share_state.db().write_failure().as_ref());
-    members.refusals.remove(&keys.quorum.core().me()).map(|why| why.cause)
+    members.refusals.remove(&keys.quorum.cosigner().me()).map(|why| why.cause)
 }
 
 /// Why a wallet cannot be written or cannot sign now, if so. A retired wallet stays loaded only for late deposits, and need
@@ -70,7 +70,7 @@ pub(crate) fn snapshot(
     chain: &dyn ChainView,
     keys: &Keys,
 ) -> WalletSnapshot {
-    let (core, share_state) = (keys.quorum.core(), &keys.share_state);
+    let (cosigner, share_state) = (keys.quorum.cosigner(), &keys.share_state);
     let pool = |wallet: &Wallet| ChainId::all().map(|chain| u64::from(wallet.pool().available(chain))).sum();
     let backup = last_backup::status(share_state);
     WalletSnapshot {
@@ -80,9 +80,9 @@ pub(crate) fn snapshot(
         backup_outdated: backup.warning.is_some(),
         name: ledger.name().to_owned(),
         members: share_state.members().len(),
-        online: 1 + share_state.others().filter(|member| core.is_member_online(member)).count(),
+        online: 1 + share_state.others().filter(|member| cosigner.is_member_online(member)).count(),
         epoch: share_state.epoch().0,
-        approvals_pending: requests::open_approvals(core.me(), core.latest_requests(), share_state, chain.now()).len(),
+        approvals_pending: requests::open_approvals(cosigner.latest_requests(), share_state, chain.now()).len(),
         addresses_ready: pool(&ledger.lock()),
         nonces_ready: share_state.others().map(|member| u64::from(share_state.nonces().stock(&member))).sum(),
         audit_entries: share_state.enforcer().head().entries,

@@ -34,14 +34,14 @@ pub(crate) fn of_wallet(
 ) -> Vec<Warning> {
     let own_disk = write_failure(ledger, keys).map(|failure| {
         let mut warning = Warning::new(WarningKind::DiskUnwritable, format!("On this node, {failure}."));
-        warning.members.extend(keys.map(|keys| peer_name(&keys.quorum.core().me())));
+        warning.members.extend(keys.map(|keys| peer_name(&keys.quorum.cosigner().me())));
         warning.reason = Some(failure.cause().to_owned());
         warning
     });
     let awaited = coverage.awaited_members();
     let balance = chain_sync::warning::raised(&ledger.lock(), awaited);
     let Some(keys @ Keys { quorum, share_state }) = keys else { return own_disk.into_iter().chain(balance).collect() };
-    let me = quorum.core().me();
+    let me = quorum.cosigner().me();
     let mut warnings = freezes(keys);
     warnings.extend(fallback::spent::warning(ledger, keys));
     warnings.extend(retirement::warnings::of(ledger, keys).into_iter().chain(own_disk).chain(balance));
@@ -49,7 +49,7 @@ pub(crate) fn of_wallet(
     warnings.extend(failed_disks(share_state).into_iter().map(|(member, cause)| other_disk(&member, cause)));
     warnings.extend(share_state.known_suspensions().into_iter().map(|suspension| suspended(suspension, me)));
     warnings.extend(loosenings(keys));
-    warnings.extend(unconfirmed_policy(me, share_state));
+    warnings.extend(unconfirmed_policy(share_state));
     warnings.extend(unconfirmed_policies(share_state).iter().map(asks_about_everything));
     warnings.extend(people::warning(people));
     warnings.extend(rules::warnings(share_state));
@@ -76,7 +76,7 @@ pub(crate) fn freezes(Keys { quorum, share_state }: &Keys) -> Vec<Warning> {
     if record.is_frozen() {
         return record
             .in_force()
-            .map(|(author, freeze)| frozen(share_state, author, freeze, quorum.core().me()))
+            .map(|(author, freeze)| frozen(share_state, author, freeze, quorum.cosigner().me()))
             .collect();
     }
     frozen_members(share_state).difference(&share_state.suspended()).map(other_frozen).collect()
@@ -129,7 +129,7 @@ fn other_frozen(member: &MemberId) -> Warning {
 }
 
 fn loosenings(Keys { quorum, share_state }: &Keys) -> Vec<Warning> {
-    let now = quorum.core().chain().now();
+    let now = quorum.cosigner().chain().now();
     recent_loosenings(share_state, now).iter().map(|(member, loosening)| loosened(member, loosening, now)).collect()
 }
 
@@ -151,11 +151,11 @@ fn loosened(member: &MemberId, Loosening { version, effective, changes }: &Loose
     warning
 }
 
-fn unconfirmed_policy(me: MemberId, share_state: &EpochState) -> Option<Warning> {
+fn unconfirmed_policy(share_state: &EpochState) -> Option<Warning> {
     const UNCONFIRMED: &str = "This member has lost recent changes, so its signing policy may be outdated, and it asks its \
                                operator about every request.";
     const ADVICE: &str = " Check the policy with getsigningpolicy. Then confirm or correct it with setsigningpolicy.";
-    policy_concern(me, share_state)
+    policy_concern(share_state)
         .map(|_| Warning::new(WarningKind::PolicyUnconfirmed, UNCONFIRMED.to_owned()).advise(ADVICE))
 }
 

@@ -189,7 +189,7 @@ impl Rogue {
         let old = Arc::clone(self.holding.public());
         let params = RedealParams {
             epoch: proposal.epoch,
-            roster: roster_of(&proposal.facts),
+            roster: roster_of(&proposal.invitation),
             dealers: proposal.dealers.iter().copied().collect(),
             absent: proposal.absent.iter().copied().collect(),
             session: topic.session,
@@ -247,9 +247,9 @@ impl Rogue {
     }
 }
 
-fn roster_of(facts: &Invitation) -> Roster {
-    let split = if facts.split { Split::Accepted } else { Split::Refused };
-    Roster::new(facts.threshold, facts.members.clone(), split).expect("a roster")
+fn roster_of(invitation: &Invitation) -> Roster {
+    let split = if invitation.split { Split::Accepted } else { Split::Refused };
+    Roster::new(invitation.threshold, invitation.members.clone(), split).expect("a roster")
 }
 
 /// What all members agree on, in this ceremony alone.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use keyless_signer::schema::approval::Approval;
+use keyless_signer::schema::approval::Question;
 use tss_wallet::MemberId;
 
 /// Receives events. A call must return at once, and cannot make a signature fail.
@@ -20,7 +20,7 @@ pub trait Observer: Send + Sync + 'static {
     fn frame_dropped(&self) {}
 
     /// A request has begun to wait for the operator of `member`.
-    fn approval_requested(&self, _wallet: &str, _member: &MemberId, _id: &[u8; 32], _approval: &Approval) {}
+    fn approval_requested(&self, _wallet: &str, _member: &MemberId, _id: &[u8; 32], _approval: &Question) {}
 
     /// A wallet transaction is new or has changed its state. The wallet's ledger is locked during the call.
     fn transaction_changed(&self, _wallet: &str, _txid: bitcoin::Txid) {}

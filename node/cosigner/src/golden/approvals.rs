@@ -1,12 +1,12 @@
 //! The rows and facts of required approvals, and of the users behind a request.
 
 use keyless_golden::check;
-use keyless_signer::schema::approval::{Approval, Details, Membership, Users};
+use keyless_signer::schema::approval::{Details, Membership, Question, Users};
 use keyless_signer::schema::keys::{
     DELAYED_POLICY, FULL_POLICY, RESTRICTED_POLICY, SCHEDULED_FULL_POLICY, SCHEDULED_POLICY,
 };
 use keyless_signer::schema::records::{PolicyRow, ScheduledPolicy, VersionedPolicy};
-use keyless_signer::wire::course::{ANSWERING_USER, ASKING_USER, COMMENT};
+use keyless_signer::wire::request_facts::{ANSWERING_USER, ASKING_USER, COMMENT};
 use tss_wallet::policy::{ApprovalRules, CrossScheme, Extensions, FullPolicy, Limit, Policy, Restrictions};
 
 use crate::golden::member;
@@ -32,14 +32,14 @@ fn approval_settings_and_users_match_the_golden_bytes() {
         golden.bytes("fact-prefixes", &[ASKING_USER, ANSWERING_USER].concat());
         golden.bytes("comment-fact", &[COMMENT, &postcard::to_allocvec("Payroll").unwrap()].concat());
 
-        let plain = Approval::new(member(2), "large", 1_700_000_000, 60);
+        let plain = Question::new(member(2), "large", 1_700_000_000, 60);
         let users = Users { asked: vec!["ann".to_owned()], answered: Some("ben".to_owned()) };
-        let named = Approval { users, ..plain.clone() };
+        let named = Question { users, ..plain.clone() };
         let row = named.to_row().unwrap();
         golden.bytes("approval-with-users", &row);
-        assert_eq!(Approval::from_row(&row), Some(named));
+        assert_eq!(Question::from_row(&row), Some(named));
         // Earlier releases read the same request, without a change of members.
-        let (read, tail) = postcard::take_from_bytes::<Approval>(&row).unwrap();
+        let (read, tail) = postcard::take_from_bytes::<Question>(&row).unwrap();
         assert_eq!((read, postcard::from_bytes::<Membership>(tail).ok()), (plain, None));
     });
 }
@@ -68,9 +68,9 @@ fn the_named_fields_of_a_policy_match_the_golden_bytes() {
         golden.bytes("keys", &[FULL_POLICY, SCHEDULED_FULL_POLICY].concat());
         golden.value("fee-budget", &(row, extensions.to_fields().unwrap()));
         let details = Details { proven_sat: Some(5), has_unknown_text: true, descriptor: Some("wsh".to_owned()) };
-        let question = Approval { details, ..Approval::new(member(2), "large", 1_700_000_000, 60) };
+        let question = Question { details, ..Question::new(member(2), "large", 1_700_000_000, 60) };
         golden.bytes("approval-with-details", &question.to_row().unwrap());
-        assert_eq!(Approval::from_row(&question.to_row().unwrap()), Some(question));
+        assert_eq!(Question::from_row(&question.to_row().unwrap()), Some(question));
         extensions.descriptors.push("wsh(multi(...))".to_owned());
         golden.value("descriptors", &extensions.to_fields().unwrap());
         golden.bytes("descriptors-key", tss_wallet::policy::REGISTERED_DESCRIPTORS);

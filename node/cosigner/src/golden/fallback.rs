@@ -2,7 +2,7 @@
 
 use bitcoin::Network;
 use keyless_golden::check;
-use keyless_signer::wire::course::Ending;
+use keyless_signer::wire::request_facts::Ending;
 use tss_wallet::WalletId;
 use tss_wallet::keys::fallback::{Fallback, FallbackTerms};
 
@@ -27,7 +27,7 @@ fn fallback_terms_match_the_golden_bytes() {
     check("fallback-terms", |golden| {
         let facts = invitation_on(Network::Regtest);
         let invite = Message::Invite(facts.clone());
-        let reshare = Message::Reshare(Box::new(Proposal { facts, ..proposal() }));
+        let reshare = Message::Reshare(Box::new(Proposal { invitation: facts, ..proposal() }));
         for (name, message) in [("invite", invite), ("reshare", reshare)] {
             let body = wire::encode(&message).unwrap();
             golden.bytes(name, &body);

@@ -3,7 +3,7 @@
 use bitcoin::{Amount, ScriptBuf, TxOut};
 use keyless_golden::check;
 use keyless_signer::schema::keys::{RELEASED_PREFIX, RELEASES_INDEXED};
-use keyless_signer::wire::course::{
+use keyless_signer::wire::request_facts::{
     Amounts, BlockingCall, BlockingCalls, CutOffCall, HANDOVER, HandedRejection, Handover, ROW_NOTES, RejectedRows,
     RowNotes,
 };

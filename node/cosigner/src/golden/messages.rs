@@ -69,7 +69,7 @@ pub(super) fn proposal() -> Proposal {
     Proposal {
         version: 400,
         kind: ReshareKind::Repair(member(3)),
-        facts: invitation(),
+        invitation: invitation(),
         made_by: SessionId([5; 32]),
         keys: blob(6),
         epoch: Epoch(700),
@@ -107,7 +107,7 @@ fn status() -> Status {
 }
 
 fn idempotency_request() -> KeyRequest {
-    KeyRequest { name: idempotency::digest("invoice"), token: SessionId([2; 32]), seconds: 300 }
+    KeyRequest { key_digest: idempotency::digest("invoice"), token: SessionId([2; 32]), seconds: 300 }
 }
 
 fn idempotency_answer() -> KeyAnswer {
@@ -166,7 +166,7 @@ fn quorum_messages() {
             "suspensions" => Suspensions { entries: 200, members: vec![member(1)] },
             "finished" => Finished(blob(1)),
             "complaint" => Complaint(blob(1)),
-            "idempotency-gossip" => GossipedPayments(vec![GossipedPayment { name: [1; 32], input: outpoint(2) }]),
+            "idempotency-gossip" => GossipedPayments(vec![GossipedPayment { key_digest: [1; 32], input: outpoint(2) }]),
             "withdrawn" => Withdrawn([1; 32]),
             "notice" => Notice(crate::wire::extension::Notice::Transferring),
             "ask-consent" => AskConsent { name: "savings".into(), lost: Some(member(2)) },

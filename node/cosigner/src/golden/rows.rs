@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bitcoin::Amount;
 use keyless_golden::{check, variants};
 use keyless_signer::policy::enforcer;
-use keyless_signer::schema::approval::{Answer, Approval, Membership, Payment, Purpose};
+use keyless_signer::schema::approval::{Answer, Membership, Payment, Purpose, Question};
 use keyless_signer::schema::counter::OwnCounter;
 use keyless_signer::schema::records::VersionedPolicy;
 use keyless_signer::schema::rows;
@@ -67,15 +67,15 @@ fn policy() -> Policy {
     }
 }
 
-fn approval() -> Approval {
-    Approval {
+fn approval() -> Question {
+    Question {
         concerns: None,
         details: Default::default(),
         coordinator: member(2),
         txid: Some(txid(1)),
         transaction: vec![2; 3],
         text: "text".into(),
-        signer: Some(vec![3; 3]),
+        signing_address: Some(vec![3; 3]),
         payments: vec![Payment { script: vec![4; 3], sat: 5_000 }],
         change_sat: 6_000,
         fee_sat: Some(700),
@@ -108,12 +108,12 @@ fn approval_row_with_members() {
             threshold: 3,
             members: vec![member(1), member(3)],
         });
-        let extended = Approval { membership, ..approval() };
+        let extended = Question { membership, ..approval() };
         let row = extended.to_row().unwrap();
         golden.bytes("row", &row);
-        assert_eq!(Approval::from_row(&row), Some(extended));
+        assert_eq!(Question::from_row(&row), Some(extended));
         // Earlier versions read and write the row without its tail.
-        assert_eq!(postcard::from_bytes::<Approval>(&row).unwrap(), approval());
+        assert_eq!(postcard::from_bytes::<Question>(&row).unwrap(), approval());
         assert_eq!(approval().to_row().unwrap(), postcard::to_allocvec(&approval()).unwrap());
     });
 }
@@ -153,7 +153,7 @@ fn write_every_row(held: &EpochState) {
     // A second range from member 2, so that the count, start and end of what it reported all differ.
     held.leases().raise_marks(member(2), &[(CHAIN, 270)]).unwrap();
     assert!(held.payments().remember_payment("invoice", txid(1), &[outpoint(2), outpoint(3)]).unwrap());
-    payments::store(held, member(2), vec![GossipedPayment { name: [4; 32], input: outpoint(5) }]).unwrap();
+    payments::store(held, member(2), vec![GossipedPayment { key_digest: [4; 32], input: outpoint(5) }]).unwrap();
     rollback::store(held, &member(2), &signed_counter(300), Some(&signed_counter(200))).unwrap();
     held.enforcer().set_policy(policy(), Default::default(), "a policy", NOW).unwrap();
     held.enforcer().adopt(&[6; 32], &approval(), NOW).unwrap();
@@ -214,7 +214,7 @@ fn quorum_rows() {
     );
     assert_eq!(
         held.payments().latest_payments(2).unwrap(),
-        [GossipedPayment { name: idempotency::digest("invoice"), input: outpoint(2) }]
+        [GossipedPayment { key_digest: idempotency::digest("invoice"), input: outpoint(2) }]
     );
     assert_eq!(payments::coins_of(&held, &[4; 32]), BTreeSet::from([outpoint(5)]));
     assert_eq!(rollback::peer_counter(&held, &member(2)).unwrap(), Some(signed_counter(300)));

@@ -2,11 +2,11 @@
 
 use bitcoin::{Amount, OutPoint};
 use keyless_golden::check;
-use keyless_signer::schema::approval::{Answer, Approval, Concern};
+use keyless_signer::schema::approval::{Answer, Concern, Question};
 use keyless_signer::wire::approval::repeated_id;
-use keyless_signer::wire::course::{
-    ANSWER, Amounts, Ask, AskDetails, BlockingCall, CALL, CHANGE, DetailedAsk, Ending, KEY, Matter, OBSTACLE,
-    ObstacleKind, OperatorAnswer, PAYMENT, PaymentObstacle, REJECTED, REJECTED_TO, VERSION, Version,
+use keyless_signer::wire::request_facts::{
+    ANSWER, Amounts, Ask, AskDetails, BlockingCall, CALL, CHANGE, DetailedAsk, Ending, KEY, OBSTACLE, ObstacleKind,
+    OperatorAnswer, PAYMENT, PaymentObstacle, REJECTED, REJECTED_TO, RequestKind, VERSION, Version,
 };
 use tss_wallet::policy::Denial;
 use tss_wallet::{Epoch, Roster, SessionId, Split};
@@ -61,7 +61,7 @@ fn the_journals_match_the_golden_bytes() {
             };
             golden.bytes(name, &journal::encode(&[change]).unwrap());
         }
-        let answered = Approval { answer: Some(Answer::Approved), ..Approval::new(member(2), "join", NOW, 60) };
+        let answered = Question { answer: Some(Answer::Approved), ..Question::new(member(2), "join", NOW, 60) };
         golden.bytes("joins", &journal::encode(&[([9_u8; 32], answered)]).unwrap());
     });
 }
@@ -71,9 +71,9 @@ fn the_facts_of_a_request_match_the_golden_bytes() {
     check("request-facts", |golden| {
         golden.bytes("prefixes", &[PAYMENT, CHANGE, ANSWER, CALL].concat());
         let recipients = vec![(vec![2; 3].into(), Amount::from_sat(3))];
-        let matter = Matter::Payment { txid: txid(1), recipients, fee: Some(Amount::from_sat(4)) };
+        let kind = RequestKind::Payment { txid: txid(1), recipients, fee: Some(Amount::from_sat(4)) };
         let (operators, ending) = (vec![member(2)], Some(Ending::Paid(txid(5))));
-        let ask = Ask { matter, asked: NOW, expires: NOW + 1, is_stored: true, operators, ending };
+        let ask = Ask { kind, asked: NOW, expires: NOW + 1, is_stored: true, operators, ending };
         golden.value("ask", &ask);
         let inputs = vec![OutPoint::new(txid(6), 7)];
         let detailed =
@@ -90,8 +90,8 @@ fn the_facts_of_a_request_match_the_golden_bytes() {
         );
         golden.bytes("rejected-prefix", REJECTED);
         golden.bytes("repeated-id", &repeated_id(&[1; 32], 2));
-        let (refresh, reshare) = (Matter::Refresh(Epoch(6)), Matter::Reshare(Epoch(7), roster()));
-        golden.value("changes", &[refresh, reshare, Matter::Repair, Matter::Import([8; 32])]);
+        let (refresh, reshare) = (RequestKind::Refresh(Epoch(6)), RequestKind::Reshare(Epoch(7), roster()));
+        golden.value("changes", &[refresh, reshare, RequestKind::Repair, RequestKind::Import([8; 32])]);
         let [rejected, refused, failed] =
             [Ending::Rejected, Ending::Refused, Ending::Failed].map(|end| end("why".to_owned()));
         golden.value("endings", &[Ending::Done, rejected, refused, Ending::Expired, Ending::Aborted, failed]);
@@ -124,8 +124,8 @@ fn an_approval_with_concerns_matches_the_golden_bytes() {
     let rejected = Concern::Rejected { request: [3; 32], reason: "why".to_owned() };
     let concerns =
         vec![Concern::Policy(Denial::ManyCoins(4)), rejected, Concern::PaysTwice, Concern::TakenOver(member(1))];
-    let approval = Approval { concerns: Some(concerns), ..Approval::new(member(2), "rule", NOW, 60) };
+    let approval = Question { concerns: Some(concerns), ..Question::new(member(2), "rule", NOW, 60) };
     let row = approval.to_row().unwrap();
     check("approval-concerns", |golden| golden.bytes("row", &row));
-    assert_eq!(Approval::from_row(&row), Some(approval));
+    assert_eq!(Question::from_row(&row), Some(approval));
 }

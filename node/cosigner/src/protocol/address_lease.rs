@@ -158,7 +158,7 @@ async fn lease_in(
     counts: &[(ChainId, u32)],
     other_epoch: &OtherEpoch,
 ) -> Result<Vec<LeaseRange>, QuorumError> {
-    if let Some(refusal) = share_state.own_refusal(&cx.me()) {
+    if let Some(refusal) = share_state.own_refusal() {
         return Err(QuorumError::OwnRefusal(refusal));
     }
     let storage = QuorumError::from;

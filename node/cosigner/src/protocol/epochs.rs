@@ -47,9 +47,9 @@ pub(crate) fn reached_since(epoch: Epoch) -> Epoch {
 /// The highest epoch number that may be in use, as far as this member knows. After a forced restore, other members may
 /// have advanced since the backup, and the next epoch must be later than that of any member that returns.
 pub fn taken(share_state: &EpochState) -> Result<Option<Epoch>, StateError> {
-    let (guard, epoch) = (share_state.enforcer(), share_state.epoch());
-    let forced = guard.is_forced(epoch).then(|| reached_since(epoch));
-    Ok(promised(share_state)?.max(forced).max(guard.outlives(epoch)))
+    let (enforcer, epoch) = (share_state.enforcer(), share_state.epoch());
+    let forced = enforcer.is_forced(epoch).then(|| reached_since(epoch));
+    Ok(promised(share_state)?.max(forced).max(enforcer.outlives(epoch)))
 }
 
 /// Whether a threshold of members reports a later epoch that excludes this member, so that its share is no longer

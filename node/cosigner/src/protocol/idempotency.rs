@@ -65,7 +65,7 @@ pub(super) fn answer(
     by: MemberId,
     request: &KeyRequest,
 ) -> Result<KeyAnswer, StateError> {
-    let payment = holds(share_state).payment(&request.name);
+    let payment = holds(share_state).payment(&request.key_digest);
     let open = || share_state.enforcer().pending_approvals(chain.now());
     let asks = payment.is_some() && open().iter().any(|(_, question)| question.txid == payment);
     let timeout = if asks { Duration::from_secs(OPEN_SECONDS) } else { settings.signing_timeout };
@@ -73,19 +73,19 @@ pub(super) fn answer(
     let held = !request.is_look_up() && !holds(share_state).take(request, by, Instant::now(), timeout);
 
     // An answer names one attempt: the one that stands, or else the last.
-    let attempts = share_state.payments().attempts(&request.name)?;
+    let attempts = share_state.payments().attempts(&request.key_digest)?;
     let standing = attempts.iter().find_map(|claim| Some((claim, host.get()?.payment(share_state.wallet(), claim)?)));
     let known = standing.as_ref().map(|(claim, _)| *claim).or(attempts.first()).cloned();
     let transaction = standing.map(|(_, transaction)| Blob(serialize(&transaction)));
-    let heard_of = payments::coins_of(share_state, &request.name).into_iter().collect();
+    let heard_of = payments::coins_of(share_state, &request.key_digest).into_iter().collect();
     Ok(KeyAnswer { held, asks, known, transaction, heard_of, related: Vec::new() })
 }
 
 /// Checks that a payment may be signed for a coordinator: no other coordinator holds its idempotency key, and it cannot
 /// confirm alongside an earlier payment under that key.
 pub fn admit(share_state: &EpochState, by: &MemberId, checked: &Checked) -> Result<(), Refusal> {
-    let Some((name, txid)) = &checked.named else { return Ok(()) };
-    if !holds(share_state).begin(&digest(name), by, *txid, Instant::now()) {
+    let Some((idempotency_key, txid)) = &checked.idempotency else { return Ok(()) };
+    if !holds(share_state).begin(&digest(idempotency_key), by, *txid, Instant::now()) {
         return Err(Refusal::KeyHeld);
     }
     check_remembered(share_state, by)?;
@@ -148,12 +148,12 @@ pub struct KeyLease<'a> {
 pub async fn lease<'a>(
     cx: KeyLeases<'a>,
     share_state: &Arc<EpochState>,
-    name: &str,
+    idempotency_key: &str,
     approval: Duration,
     is_over: &dyn Fn() -> bool,
 ) -> Result<KeyLease<'a>, QuorumError> {
     let seconds = u32::try_from((approval + cx.settings.signing_timeout).as_secs()).unwrap_or(u32::MAX);
-    let mut lease = KeyLease::new(cx, share_state, digest(name), seconds.max(1));
+    let mut lease = KeyLease::new(cx, share_state, digest(idempotency_key), seconds.max(1));
     link_wait::for_threshold(cx.links(), share_state).await;
     // A member that was rolled back learns meanwhile of the payments that it has forgotten.
     repair_wait::until_repaired(cx.links(), cx.shares, share_state).await;
@@ -166,21 +166,21 @@ pub async fn lease<'a>(
 pub(super) async fn look_up<'a>(
     cx: KeyLeases<'a>,
     share_state: &Arc<EpochState>,
-    name: [u8; 32],
+    key_digest: [u8; 32],
     patience: Timeout,
 ) -> Result<KeyLease<'a>, QuorumError> {
-    let mut lease = KeyLease::new(cx, share_state, name, 0);
+    let mut lease = KeyLease::new(cx, share_state, key_digest, 0);
     lease.ask_once(patience).await?;
     lease.asked.clear();
     Ok(lease)
 }
 
 impl<'a> KeyLease<'a> {
-    fn new(cx: KeyLeases<'a>, share_state: &Arc<EpochState>, name: [u8; 32], seconds: u32) -> Self {
+    fn new(cx: KeyLeases<'a>, share_state: &Arc<EpochState>, key_digest: [u8; 32], seconds: u32) -> Self {
         Self {
             cx,
             share_state: Arc::clone(share_state),
-            request: KeyRequest { name, token: cx.peers.fresh_session(), seconds },
+            request: KeyRequest { key_digest, token: cx.peers.fresh_session(), seconds },
             asked: BTreeSet::new(),
             answered: BTreeSet::new(),
             claims: BTreeMap::new(),
@@ -354,8 +354,8 @@ mod tests {
     /// Equal to the lease duration in the test requests.
     const PATIENCE: Duration = Duration::from_secs(10);
 
-    fn request(name: &str, token: u8) -> KeyRequest {
-        KeyRequest { name: digest(name), token: SessionId([token; 32]), seconds: 10 }
+    fn request(idempotency_key: &str, token: u8) -> KeyRequest {
+        KeyRequest { key_digest: digest(idempotency_key), token: SessionId([token; 32]), seconds: 10 }
     }
 
     #[test]
@@ -394,28 +394,28 @@ mod tests {
     #[test]
     fn a_payment_is_signed_under_a_name_for_its_holder_or_where_nobody_holds_it() {
         let now = Instant::now();
-        let (mut holds, name, txid) = (KeyReservations::default(), digest("a"), Txid::all_zeros());
-        assert!(holds.begin(&name, &TWO, txid, now));
+        let (mut holds, key_digest, txid) = (KeyReservations::default(), digest("a"), Txid::all_zeros());
+        assert!(holds.begin(&key_digest, &TWO, txid, now));
         assert!(holds.take(&request("a", 1), ONE, now, PATIENCE));
-        assert!(!holds.begin(&name, &TWO, txid, now));
-        assert_eq!(holds.payment(&name), None);
-        assert!(holds.begin(&name, &ONE, txid, now));
-        assert_eq!(holds.payment(&name), Some(txid));
-        assert!(holds.begin(&name, &TWO, txid, now + PATIENCE), "its time is over");
+        assert!(!holds.begin(&key_digest, &TWO, txid, now));
+        assert_eq!(holds.payment(&key_digest), None);
+        assert!(holds.begin(&key_digest, &ONE, txid, now));
+        assert_eq!(holds.payment(&key_digest), Some(txid));
+        assert!(holds.begin(&key_digest, &TWO, txid, now + PATIENCE), "its time is over");
     }
 
     #[test]
     fn whoever_had_to_stand_back_pays_first_unless_the_other_one_has_begun() {
         let now = Instant::now();
-        let (name, txid) = (digest("a"), Txid::all_zeros());
+        let (key_digest, txid) = (digest("a"), Txid::all_zeros());
         for begun in [false, true] {
             let mut holds = KeyReservations::default();
             assert!(holds.take(&request("a", 1), ONE, now, PATIENCE));
             assert!(!holds.take(&request("a", 2), TWO, now, Duration::ZERO), "it begins to wait");
             assert!(holds.take(&request("a", 2), TWO, now, Duration::ZERO));
-            assert!(!begun || holds.begin(&name, &TWO, txid, now));
-            assert_eq!(holds.begin(&name, &ONE, txid, now), !begun);
-            assert_eq!(holds.begin(&name, &TWO, txid, now), begun);
+            assert!(!begun || holds.begin(&key_digest, &TWO, txid, now));
+            assert_eq!(holds.begin(&key_digest, &ONE, txid, now), !begun);
+            assert_eq!(holds.begin(&key_digest, &TWO, txid, now), begun);
         }
     }
 

@@ -2,8 +2,8 @@
 
 use bitcoin::Network;
 use bitcoin::hashes::{Hash, HashEngine, sha256};
-use keyless_signer::policy::approvals::OperatorReply;
-use keyless_signer::schema::approval::{Approval, OPEN_SECONDS_UNATTENDED};
+use keyless_signer::policy::questions::OperatorReply;
+use keyless_signer::schema::approval::{OPEN_SECONDS_UNATTENDED, Question};
 use keyless_signer::wire::refusal::{Refusal, peer_name};
 use tss_wallet::policy::Denial;
 use tss_wallet::{MemberId, PublicKeys, Roster};
@@ -24,7 +24,7 @@ pub(crate) fn asked(
     me: MemberId,
     share_state: &EpochState,
     request: [u8; 32],
-    question: Approval,
+    question: Question,
 ) -> Result<(), Refusal> {
     match share_state.enforcer().ask_operator(request, question) {
         Ok(OperatorReply::Answered(Ok(()))) => Ok(()),
@@ -55,11 +55,11 @@ pub(crate) fn bind_members(request: &[u8; 32], members: impl IntoIterator<Item =
 }
 
 /// Builds an approval request whose answer is bound to its text and to this epoch.
-pub(crate) fn bound(chain: &dyn Chain, from: &MemberId, old: &PublicKeys, text: String) -> ([u8; 32], Approval) {
+pub(crate) fn bound(chain: &dyn Chain, from: &MemberId, old: &PublicKeys, text: String) -> ([u8; 32], Question) {
     let mut engine = sha256::Hash::engine();
     engine.input(b"keyless/roster-change/v1");
     engine.input(&old.statement());
     engine.input(text.as_bytes());
-    let approval = Approval { text, ..Approval::new(*from, "roster change", chain.now(), OPEN_SECONDS_UNATTENDED) };
+    let approval = Question { text, ..Question::new(*from, "roster change", chain.now(), OPEN_SECONDS_UNATTENDED) };
     (sha256::Hash::from_engine(engine).to_byte_array(), approval)
 }

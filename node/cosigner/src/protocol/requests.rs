@@ -15,16 +15,16 @@ use std::sync::Arc;
 
 use keyless_signer::error::state::StateError;
 use keyless_signer::lifecycle::{Event, State, node_stopped};
-use keyless_signer::policy::approvals::AnswerError;
+use keyless_signer::policy::questions::AnswerError;
 use keyless_signer::records::entries::{read, read_of};
 use keyless_signer::records::handover::received;
 use keyless_signer::records::{record, rejections};
-use keyless_signer::schema::approval::{Answer, Approval, Purpose};
-use keyless_signer::wire::course::{
-    ANSWER, ANSWERING_USER, ASKING_USER, Ask, BlockingCalls, CALL, CHANGE, COMMENT, CutOffCall, DetailedAsk, Ending,
-    KEY, MAX_REASON, Matter, OperatorAnswer, PAYMENT,
-};
+use keyless_signer::schema::approval::{Answer, Purpose, Question};
 use keyless_signer::wire::idempotency::digest;
+use keyless_signer::wire::request_facts::{
+    ANSWER, ANSWERING_USER, ASKING_USER, Ask, BlockingCalls, CALL, CHANGE, COMMENT, CutOffCall, DetailedAsk, Ending,
+    KEY, MAX_REASON, OperatorAnswer, PAYMENT, RequestKind,
+};
 use tss_wallet::MemberId;
 
 use crate::context::parts::Publishing;
@@ -73,7 +73,7 @@ pub(crate) fn revoke_approvals(
 ) -> Result<(), StateError> {
     let (enforcer, now) = (share_state.enforcer(), cx.chain.now());
     let rejection = Answer::Rejected("the member that asked was suspended".to_owned());
-    let is_approved = |row: &Approval| row.coordinator == *member && row.answer == Some(Answer::Approved);
+    let is_approved = |row: &Question| row.coordinator == *member && row.answer == Some(Answer::Approved);
     for (request, row) in enforcer.recent_questions(now, is_approved) {
         let state = record::payment_of(share_state, &request, member).map(|record| record.state);
         let is_over = |state: State| {
@@ -84,7 +84,7 @@ pub(crate) fn revoke_approvals(
         }
         match enforcer.answer(&request, rejection.clone(), now) {
             Ok(_) if row.txid.is_some() => publish_answer(cx, share_state, &request, &rejection),
-            Err(AnswerError::Holding(error)) => return Err(error),
+            Err(AnswerError::Storage(error)) => return Err(error),
             // Answers to messages are not published, and an expired approval is void already.
             Ok(_) | Err(_) => {}
         }
@@ -223,7 +223,7 @@ pub fn ending(
 ) -> Option<Ending> {
     let asks =
         Vec::from_iter(record::payments(share_state, Some(request)).into_iter().map(|ask| ask.at(share_state, now)));
-    let Some((approval, askers)) = share_state.enforcer().approval(request) else {
+    let Some((approval, askers)) = share_state.enforcer().question_with_askers(request) else {
         return asks.iter().find_map(|ask| ask.state.ending().cloned());
     };
     if approval.txid.is_none() {
@@ -238,34 +238,36 @@ fn ending_of_change(
     latest_requests: &LatestRequests,
     share_state: &EpochState,
     request: &[u8; 32],
-    approval: &Approval,
+    approval: &Question,
 ) -> Option<Ending> {
     // A request that is known to be of this epoch has nothing to do with the changes of earlier ones.
     let is_current = latest_requests.is_of_epoch(request, share_state.epoch());
-    let is_meant = |matter: &Matter| match (matter, &approval.membership) {
-        (Matter::Import(id), None) => id == request,
-        (Matter::Refresh(epoch) | Matter::Reshare(epoch, _), _) if is_current && *epoch != share_state.epoch() => false,
-        (Matter::Refresh(_), Some(next)) => next.purpose == Purpose::Refresh,
-        (Matter::Reshare(_, roster), Some(next)) => {
+    let is_meant = |kind: &RequestKind| match (kind, &approval.membership) {
+        (RequestKind::Import(id), None) => id == request,
+        (RequestKind::Refresh(epoch) | RequestKind::Reshare(epoch, _), _)
+            if is_current && *epoch != share_state.epoch() =>
+        {
+            false
+        }
+        (RequestKind::Refresh(_), Some(next)) => next.purpose == Purpose::Refresh,
+        (RequestKind::Reshare(_, roster), Some(next)) => {
             next.purpose == Purpose::Reshare && next.threshold == roster.threshold() && next.members == roster.members()
         }
         _ => false,
     };
-    let asks = record::changes(share_state)
-        .into_iter()
-        .filter(|ask| ask.asker == approval.coordinator && is_meant(&ask.matter));
+    let asks =
+        record::changes(share_state).into_iter().filter(|ask| ask.asker == approval.coordinator && is_meant(&ask.kind));
     let endings: Option<Vec<_>> = asks.map(|ask| Some((ask.changed, ask.state.ending()?.clone()))).collect();
     endings?.into_iter().max_by_key(|(time, _)| *time).map(|(_, ending)| ending)
 }
 
 /// The approval requests that wait for this member's operator. A stored payment stays listed while its asker is down.
 pub fn open_approvals(
-    me: MemberId,
     latest_requests: &LatestRequests,
     share_state: &EpochState,
     now: u64,
-) -> Vec<([u8; 32], Approval)> {
-    let is_stored = |request: &[u8; 32], approval: &Approval| {
+) -> Vec<([u8; 32], Question)> {
+    let is_stored = |request: &[u8; 32], approval: &Question| {
         record::payment_of(share_state, request, &approval.coordinator).is_some_and(|ask| ask.is_stored)
     };
     let mut open = share_state.enforcer().pending_approvals(now);
@@ -273,13 +275,13 @@ pub fn open_approvals(
     let excluded = share_state.excluded();
     // No approval would get the payment of a suspended or removed member signed here.
     let is_excluded = |request: &[u8; 32]| {
-        share_state.enforcer().approval(request).is_some_and(|(question, askers)| {
+        share_state.enforcer().question_with_askers(request).is_some_and(|(question, askers)| {
             question.txid.is_some() && excluded.contains(&question.coordinator) && askers.is_subset(&excluded)
         })
     };
     open.retain(|(request, _)| {
         ending(latest_requests, share_state, request, now).is_none()
-            && rejections::own(me, share_state, request, now).is_none()
+            && rejections::own(share_state, request, now).is_none()
             && !is_excluded(request)
     });
     open

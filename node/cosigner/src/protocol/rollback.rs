@@ -59,10 +59,10 @@ pub fn announce(peers: &Messenger, share_state: &EpochSigner) {
 }
 
 fn send_counter(peers: &Messenger, share_state: &EpochSigner, members: impl Iterator<Item = MemberId>) {
-    let mark = SignedCounter::make(share_state.synced_counter(), &share_state.wallet(), peers.identity());
+    let signed_counter = SignedCounter::make(share_state.synced_counter(), &share_state.wallet(), peers.identity());
     let header = peers.fresh_header(share_state.wallet(), share_state.epoch());
     for member in members {
-        peers.notify(&header, member, &Message::Counter(mark.clone()));
+        peers.notify(&header, member, &Message::Counter(signed_counter.clone()));
     }
 }
 
@@ -114,28 +114,28 @@ pub(crate) async fn ask_for_counters(cx: Transport<'_>, share_state: &EpochSigne
 /// Handles a signing counter from another member. The counter is stored if the sender signed it and it is the highest
 /// so far; it also reveals the sender's epoch. A counter superseded by one from another run is retained too, and
 /// returned to its signer, which may have forgotten it.
-pub fn on_counter(cx: Transport<'_>, share_state: &EpochState, from: MemberId, mark: &SignedCounter) {
-    if !mark.is_of(&share_state.wallet(), &from) {
+pub fn on_counter(cx: Transport<'_>, share_state: &EpochState, from: MemberId, signed_counter: &SignedCounter) {
+    if !signed_counter.is_of(&share_state.wallet(), &from) {
         // This need not be the highest counter that the sender stores for this member, so it does not count as a
         // confirmation.
-        if mark.is_of(&share_state.wallet(), &cx.me()) {
-            detect_rollback(cx.chain, share_state, from, mark.reached);
+        if signed_counter.is_of(&share_state.wallet(), &cx.me()) {
+            detect_rollback(cx.chain, share_state, from, signed_counter.reached);
         }
         return;
     }
-    share_state.later().note_claimed(mark.reached.epoch);
+    share_state.later().note_claimed(signed_counter.reached.epoch);
     // An unreadable counter may be higher than this one, so it is not overwritten.
     let Some(known) = rows::or_warn(share_state.db(), peer_counter(share_state, &from)) else { return };
-    if known.as_ref().is_some_and(|known| known.reached >= mark.reached) {
+    if known.as_ref().is_some_and(|known| known.reached >= signed_counter.reached) {
         return;
     }
-    let replaced = known.filter(|known| known.reached.run != mark.reached.run);
+    let replaced = known.filter(|known| known.reached.run != signed_counter.reached.run);
     if replaced.is_some() {
         // The stored counter of the previous run is about to be overwritten, and its signer may not have received it
         // since connecting.
         return_replaced(cx.peers, share_state, from);
     }
-    if let Err(error) = store(share_state, &from, mark, replaced.as_ref()) {
+    if let Err(error) = store(share_state, &from, signed_counter, replaced.as_ref()) {
         tracing::warn!(wallet = share_state.name(), %error, "a member's signing counter could not be stored");
     }
     if replaced.is_some() {
@@ -197,8 +197,9 @@ pub fn compare(cx: Transport<'_>, share_state: &EpochSigner, from: MemberId, min
     if !share_state.is_member(&from) {
         return;
     }
-    let known = mine.filter(|mark| mark.is_of(&share_state.wallet(), &cx.me()));
-    let known = known.map_or(CounterValue { epoch: Epoch(0), count: 0, run: 0 }, |mark| mark.reached);
+    let known = mine.filter(|signed_counter| signed_counter.is_of(&share_state.wallet(), &cx.me()));
+    let known =
+        known.map_or(CounterValue { epoch: Epoch(0), count: 0, run: 0 }, |signed_counter| signed_counter.reached);
     if !detect_rollback(cx.chain, share_state, from, known) {
         share_state.note_compared(from, known);
         if share_state.synced_counter() > known {

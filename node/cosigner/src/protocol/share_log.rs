@@ -33,10 +33,10 @@ pub(crate) fn note_once(
     outcome: &str,
     detail: String,
 ) -> Result<(), StateError> {
-    let (guard, entry) = (share_state.enforcer(), entry(chain, outcome, detail));
+    let (enforcer, entry) = (share_state.enforcer(), entry(chain, outcome, detail));
     let is_it = |last: &Entry| last.outcome == entry.outcome && last.detail == entry.detail;
-    if !guard.entries(1, 0)?.iter().any(|(_, _, last)| is_it(last)) {
-        guard.log(&entry)?;
+    if !enforcer.entries(1, 0)?.iter().any(|(_, _, last)| is_it(last)) {
+        enforcer.log(&entry)?;
     }
-    guard.sync()
+    enforcer.sync()
 }

@@ -11,8 +11,8 @@ use bitcoin::OutPoint;
 use keyless_signer::error::state::StateError;
 use keyless_signer::lifecycle::State;
 use keyless_signer::records::record;
-use keyless_signer::wire::course::Ending;
 use keyless_signer::wire::refusal::{Refusal, peer_name};
+use keyless_signer::wire::request_facts::Ending;
 use tss_wallet::MemberId;
 use tss_wallet::roster::MAX_MEMBERS;
 
@@ -32,7 +32,7 @@ pub(crate) async fn on_request(cx: KeyLeases<'_>, from: MemberId, header: Sessio
     let Some(share_state) = cx.shares.of_member(&header.wallet, &from) else {
         return cx.peers.refuse(&header, from, Refusal::UnknownWallet);
     };
-    if let Some(refusal) = share_state.own_refusal(&cx.me()) {
+    if let Some(refusal) = share_state.own_refusal() {
         return cx.peers.refuse(&header, from, refusal);
     }
     if share_state.suspended().contains(&from) {
@@ -65,7 +65,7 @@ async fn answer(
             cx.host.get().map(|host| host.payments_from(relative.wallet(), coins)).unwrap_or_default()
         };
         let patience = asks_members.then_some(KEY_LOOK_UP_REPLY);
-        answer.related.extend(uses_in(cx, share_state, &relative, request.name, patience, &in_ledger).await?);
+        answer.related.extend(uses_in(cx, share_state, &relative, request.key_digest, patience, &in_ledger).await?);
     }
     answer.related.sort_by_key(|used| !used.is_certain);
     answer.related.truncate(MAX_KEY_USES);
@@ -79,17 +79,17 @@ pub async fn uses_in(
     cx: KeyLeases<'_>,
     share_state: &EpochState,
     relative: &Arc<EpochState>,
-    name: [u8; 32],
+    key_digest: [u8; 32],
     patience: Option<Timeout>,
     in_ledger: &dyn Fn(&[OutPoint]) -> Vec<RelatedPayment>,
 ) -> Result<Vec<KeyUse>, StateError> {
     // Read before the record, so that a payment which ends meanwhile shows in one of the two.
-    let mut is_certain = is_leased_apart(share_state, relative, &name);
-    let own = relative.payments().payment_by_digest(&name)?;
+    let mut is_certain = is_leased_apart(share_state, relative, &key_digest);
+    let own = relative.payments().payment_by_digest(&key_digest)?;
     is_certain |= own.is_some();
     let mut coins = BTreeSet::from_iter(own.into_iter().flat_map(|claim| claim.inputs));
-    coins.extend(payments::coins_of(relative, &name));
-    for request in record::under_key(relative, &name) {
+    coins.extend(payments::coins_of(relative, &key_digest));
+    for request in record::under_key(relative, &key_digest) {
         let request = request.at(relative, cx.chain.now());
         is_certain |= request.state.is_waiting();
         if request.state.is_released() || matches!(request.state, State::Waiting { .. } | State::Ended(Ending::Paid(_)))
@@ -99,7 +99,7 @@ pub async fn uses_in(
     }
     let mut further = Vec::new();
     if let Some(patience) = patience.filter(|_| !is_certain)
-        && let Ok(told) = idempotency::look_up(cx, relative, name, patience).await
+        && let Ok(told) = idempotency::look_up(cx, relative, key_digest, patience).await
     {
         for (member, claim) in told.claims() {
             let (witnesses, silent) = told.witnesses(&claim.txid);
@@ -127,6 +127,7 @@ pub fn silent_holders(cx: KeyLeases<'_>, share_state: &EpochState, lease: &KeyLe
 
 /// Whether a coordinator has leased the key in a relative with other members. Both wallets could then sign at once, without a common
 /// signer to refuse the second payment.
-fn is_leased_apart(share_state: &EpochState, relative: &EpochState, name: &[u8; 32]) -> bool {
-    relative.members() != share_state.members() && relative.idempotency_keys().lock().is_held(name, Instant::now())
+fn is_leased_apart(share_state: &EpochState, relative: &EpochState, key_digest: &[u8; 32]) -> bool {
+    relative.members() != share_state.members()
+        && relative.idempotency_keys().lock().is_held(key_digest, Instant::now())
 }

@@ -133,7 +133,7 @@ pub fn publish_backup_key(cx: Publishing<'_>, share_state: &EpochState, fingerpr
 }
 
 fn publish_unconfirmed_policy(cx: Publishing<'_>, share_state: &EpochState) {
-    let report = policy_concern(cx.me(), share_state).map(|_| AsksAboutEverything);
+    let report = policy_concern(share_state).map(|_| AsksAboutEverything);
     if report != own_report(cx.me(), share_state) {
         publish(cx, share_state, report.as_ref());
     }

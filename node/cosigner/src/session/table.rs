@@ -377,10 +377,10 @@ impl Inbox {
         let waiting_for: Vec<MemberId> = waiting_for.into_iter().collect();
         for id in &self.ids {
             self.change(id, |info| {
-                let news = info.state != state && info.kind.is_ceremony();
+                let is_new_ceremony_step = info.state != state && info.kind.is_ceremony();
                 info.state = state;
                 info.waiting_for.clone_from(&waiting_for);
-                if news && let SessionStep::Other(state) = state {
+                if is_new_ceremony_step && let SessionStep::Other(state) = state {
                     let (kind, waiting_for) = (info.kind.as_str(), info.waiting_for.len());
                     tracing::info!(session = %id, kind, state, waiting_for, "ceremony");
                 }

@@ -15,7 +15,7 @@ pub fn audit(share_state: &EpochSigner, entry: &Entry) {
 
 /// Notifies the operator of a newly opened approval request.
 pub(crate) fn announce(observer: &dyn Observer, me: &MemberId, share_state: &EpochSigner, request: &[u8; 32]) {
-    if let Some(approval) = share_state.enforcer().question(request) {
+    if let Some(approval) = share_state.enforcer().unanswered_question(request) {
         observer.approval_requested(share_state.name(), me, request, &approval);
     }
 }

@@ -156,7 +156,7 @@ pub fn encode(message: &Message) -> Result<Vec<u8>, WireError> {
                 let value = postcard::to_allocvec(&proposal.imports).map_err(|_| WireError::Body)?;
                 body = extension::append_field(body, extension::IMPORTED_KEYS, Blob(value))?;
             }
-            with_fallback(body, &proposal.facts)
+            with_fallback(body, &proposal.invitation)
         }
         Message::KeyLease(answer) if !answer.related.is_empty() => {
             let value = postcard::to_allocvec(&answer.related).map_err(|_| WireError::Body)?;
@@ -218,7 +218,7 @@ pub fn decode(body: &[u8]) -> Result<Message, WireError> {
                 proposal.imports = postcard::from_bytes(&value.0).map_err(|_| WireError::Body)?;
             }
             (Message::Invite(invitation), extension::FALLBACK) => read_fallback(invitation, &value)?,
-            (Message::Reshare(proposal), extension::FALLBACK) => read_fallback(&mut proposal.facts, &value)?,
+            (Message::Reshare(proposal), extension::FALLBACK) => read_fallback(&mut proposal.invitation, &value)?,
             (Message::Sign(request), extension::REPLACES) => {
                 Replaced(request.provenance.replaces) = postcard::from_bytes(&value.0).map_err(|_| WireError::Body)?;
             }

@@ -15,7 +15,7 @@ pub const MAX_KEY_USES: usize = 8;
 /// A coordinator's request to lease an idempotency key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyRequest {
-    pub name: [u8; 32],
+    pub key_digest: [u8; 32],
     /// Distinguishes this request from others by the same coordinator.
     pub token: SessionId,
     /// The maximum duration of the lease. Zero only looks the key up.

@@ -40,7 +40,7 @@ pub struct MempoolRefusal(pub String);
 
 /// Identifies a state of the chain and mempool. Test acceptance gives the same result while this value is unchanged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct PoolMark {
+pub struct MempoolState {
     /// The hash of the last block.
     pub tip: BlockHash,
     /// Increases with every mempool change except those caused by blocks.
@@ -104,5 +104,5 @@ pub trait Chain: Send + Sync + 'static {
 
     /// The current state that test acceptance depends on. `None` if it is unknown; callers must then assume that it has
     /// changed.
-    fn pool_mark(&self) -> Option<PoolMark>;
+    fn mempool_state(&self) -> Option<MempoolState>;
 }

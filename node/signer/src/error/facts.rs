@@ -25,7 +25,8 @@ pub enum FactError {
         /// The quota, in bytes.
         limit: u64,
         /// What the operator can do.
-        remedy: String },
+        remedy: String,
+    },
     /// It lacks the signature of its alleged author.
     #[error("a shared record in the name of {} lacks that member's signature", peer_name(.0))]
     Forged(MemberId),

@@ -25,13 +25,14 @@ pub enum StateError {
         /// The file or directory.
         path: PathBuf,
         /// The system's error.
-        error: std::io::Error },
+        error: std::io::Error,
+    },
     /// The wallet at this path is damaged in the given way.
     #[error("the wallet in {0} is damaged: {1}. {next}", next = crate::error::state::RECOVERY)]
     Damaged(PathBuf, &'static str),
     /// The policy enforcer's rows in this database are unusable.
     #[error("the wallet in {0} is damaged: {1}. {next}", next = crate::error::state::RECOVERY)]
-    Guard(PathBuf, GuardError),
+    Enforcer(PathBuf, EnforcerError),
     /// A row does not decode.
     #[error("{0}. {next}", next = crate::error::state::RECOVERY)]
     Row(#[from] crate::error::state::UnreadableRow),
@@ -41,7 +42,8 @@ pub enum StateError {
         /// The ID of both copies.
         wallet: WalletId,
         /// The name of the open copy.
-        name: String },
+        name: String,
+    },
 }
 
 impl StateError {
@@ -53,7 +55,7 @@ impl StateError {
 
 /// Why the policy enforcer's state cannot be read or written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum GuardError {
+pub enum EnforcerError {
     /// A row of the policy does not decode.
     #[error("the signing policy cannot be read")]
     Policy,
@@ -65,10 +67,10 @@ pub enum GuardError {
     Audit(#[from] AuditError),
     /// A stored question does not decode.
     #[error("an approval cannot be read")]
-    Approval,
+    Question,
     /// The signing counter does not decode.
     #[error("the signing counter cannot be read")]
-    Fence,
+    Counter,
     /// A row could not be encoded.
     #[error("it cannot be written")]
     Encode,

@@ -4,12 +4,12 @@ use tss_wallet::SigningIdentity;
 
 use crate::gate::refusals::{log_refusal, refusal_for, storage};
 use crate::gate::rules;
-use crate::gate::successor::{audit_entry, policy_facts};
+use crate::gate::successor::{audit_entry, policy_input};
 use crate::node::Node;
-use crate::schema::approval::Approval;
+use crate::schema::approval::Question;
 use crate::state::epoch::EpochSigner;
 use crate::validate::checked::Checked;
-use crate::validate::summary::{Requester, approval_request};
+use crate::validate::summary::{Requester, question_for};
 use crate::wire::approval::SignedApproval;
 use crate::wire::refusal::Refusal;
 
@@ -28,15 +28,15 @@ pub fn approve(
     let entry = audit_entry(node, signer, requester, checked);
     let log = |refusal: &Refusal| log_refusal(signer, entry.clone(), refusal);
 
-    let facts = policy_facts(node, signer, requester.coordinator, checked);
-    signer.enforcer().check_schemes(checked.crossing).inspect_err(log)?;
-    let mut participants = rules::pass(node, signer, requester, checked, &facts).inspect_err(log)?;
+    let input = policy_input(node, signer, requester.coordinator, checked);
+    signer.enforcer().check_schemes(checked.cross_scheme_input).inspect_err(log)?;
+    let mut participants = rules::pass(node, signer, requester, checked, &input).inspect_err(log)?;
     rules::note_second_payment(node, signer, checked, &mut participants);
 
     let why = if requester.provenance.origin.is_some() { FOR_A_DELEGATION } else { FOR_A_POLICY };
-    let question = Approval { rule: why.to_owned(), ..approval_request(node.chain(), signer, requester, checked) };
-    match signer.enforcer().approval_for(&facts, &participants, entry, question).map_err(storage)? {
+    let question = Question { rule: why.to_owned(), ..question_for(node.chain(), signer, requester, checked) };
+    match signer.enforcer().approval_for(&input, &participants, entry, question).map_err(storage)? {
         Ok(given) => Ok(SignedApproval::new(identity, &signer.wallet(), &checked.request, given.expires, given.user)),
-        Err(decision) => Err(refusal_for(node, signer, &facts, decision)),
+        Err(decision) => Err(refusal_for(node, signer, &input, decision)),
     }
 }

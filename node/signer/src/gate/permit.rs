@@ -11,9 +11,9 @@ use tss_wallet::audit::{Entry, Kind};
 use tss_wallet::policy::Verdict;
 use tss_wallet::wallet::keychain::ChainId;
 
-use crate::env::chain::PoolMark;
+use crate::env::chain::MempoolState;
 use crate::gate::refusals::{log_refusal, refusal_for, storage};
-use crate::gate::successor::{audit_entry, policy_facts};
+use crate::gate::successor::{audit_entry, policy_input};
 use crate::gate::{idempotency, rules};
 use crate::node::Node;
 use crate::policy::enforcer::Decision;
@@ -21,7 +21,7 @@ use crate::state::epoch::EpochSigner;
 use crate::state::leases::MAX_REPORTED;
 use crate::validate::checked::Checked;
 use crate::validate::mempool::acceptable;
-use crate::validate::summary::{Requester, approval_request};
+use crate::validate::summary::{Requester, question_for};
 use crate::wire::approval::Provenance;
 use crate::wire::refusal::{Refusal, peer_name};
 
@@ -34,7 +34,7 @@ pub struct Permit {
     requester: Requester,
     checked: Checked,
     /// The state of the mempool that accepted the transaction, if the policy had it tested.
-    accepted_at: Option<PoolMark>,
+    accepted_at: Option<MempoolState>,
     audit: AuditTrail,
     /// The signing counter, including this decision.
     count: u64,
@@ -63,17 +63,17 @@ pub async fn decide(
 
     idempotency::check_key_unused(node, signer, checked).inspect_err(log)?;
     let accepted_at = check_before_policy(node, signer, checked).await.inspect_err(log)?;
-    let facts = policy_facts(node, signer, requester.coordinator, checked);
-    let participants = rules::pass(node, signer, requester, checked, &facts).inspect_err(log)?;
+    let input = policy_input(node, signer, requester.coordinator, checked);
+    let participants = rules::pass(node, signer, requester, checked, &input).inspect_err(log)?;
 
     let enforcer = signer.enforcer();
-    let question = approval_request(node.chain(), signer, requester, checked);
-    let audit = match enforcer.decide(&facts, &participants, entry.clone(), question).map_err(storage)? {
+    let question = question_for(node.chain(), signer, requester, checked);
+    let audit = match enforcer.decide(&input, &participants, entry.clone(), question).map_err(storage)? {
         Decision::Sign { logged } => AuditTrail { entry, is_entry_deferred: !logged, is_silent_repeat: false },
         Decision::Repeated => AuditTrail { entry, is_entry_deferred: false, is_silent_repeat: true },
         decision => {
-            let refusal = refusal_for(node, signer, &facts, decision);
-            let other_approvers = enforcer.lacking_approvals(&facts, &participants);
+            let refusal = refusal_for(node, signer, &input, decision);
+            let other_approvers = enforcer.lacking_approvals(&input, &participants);
             // Naming the other approvers at once lets all operators be asked at the same time.
             if refusal == Refusal::NeedsApproval && !other_approvers.is_empty() {
                 return Err(Refusal::AwaitsApproval([vec![signer.member()], other_approvers].concat()));
@@ -106,15 +106,15 @@ pub async fn dry_run(
 
     let provenance = Provenance::default();
     let requester = Requester { coordinator, session: None, agreed: Vec::new(), approval_seconds: 0, provenance };
-    let facts = policy_facts(node, signer, coordinator, checked);
-    let participants = rules::pass(node, signer, &requester, checked, &facts)?;
+    let input = policy_input(node, signer, coordinator, checked);
+    let participants = rules::pass(node, signer, &requester, checked, &input)?;
 
     let enforcer = signer.enforcer();
-    let verdict = match enforcer.dry_run(&facts, &participants, node.chain().now()) {
-        Verdict::Refuse(denial) => Verdict::Refuse(enforcer.explained(denial, &facts, true)),
+    let verdict = match enforcer.dry_run(&input, &participants, node.chain().now()) {
+        Verdict::Refuse(denial) => Verdict::Refuse(enforcer.explained(denial, &input, true)),
         verdict => verdict,
     };
-    Ok((verdict, enforcer.lacking_approvals(&facts, &participants)))
+    Ok((verdict, enforcer.lacking_approvals(&input, &participants)))
 }
 
 /// The checks that no rule and no operator can overrule. Returns the state of the mempool that accepted the transaction.
@@ -122,7 +122,7 @@ async fn check_before_policy(
     node: &dyn Node,
     signer: &EpochSigner,
     checked: &Checked,
-) -> Result<Option<PoolMark>, Refusal> {
+) -> Result<Option<MempoolState>, Refusal> {
     check_share_may_sign(signer, checked)?;
 
     // A disk that was rolled back has forgotten what its limits have allowed. Embedded members would be rolled back together.
@@ -138,7 +138,7 @@ async fn check_before_policy(
 fn check_share_may_sign(signer: &EpochSigner, checked: &Checked) -> Result<(), Refusal> {
     signer.check_confirmed()?;
     signer.check_up_to_date()?;
-    signer.enforcer().check_schemes(checked.crossing)?;
+    signer.enforcer().check_schemes(checked.cross_scheme_input)?;
     signer.enforcer().check_registered(checked.descriptor.as_ref())
 }
 
@@ -179,13 +179,13 @@ impl Permit {
         self.check_current_epoch(node)?;
         check_share_may_sign(signer, checked)?;
 
-        let is_mempool_unchanged = self.accepted_at.is_some_and(|mark| node.chain().pool_mark() == Some(mark));
+        let is_mempool_unchanged = self.accepted_at.is_some_and(|state| node.chain().mempool_state() == Some(state));
         if signer.enforcer().wants_acceptance() && !is_mempool_unchanged {
             acceptable(node.chain(), checked).await?;
         }
 
         // The key comes before the policy, so that nothing is counted or logged as signed for a request that the key refuses.
-        let _one_keyed_payment_at_a_time = checked.named.is_some().then(|| node.idempotency_lock().lock());
+        let _one_keyed_payment_at_a_time = checked.idempotency.is_some().then(|| node.idempotency_lock().lock());
         idempotency::check_consistent(signer, checked)?;
         idempotency::check_key_unused(node, signer, checked)?;
 
@@ -195,7 +195,7 @@ impl Permit {
 
     /// Makes the wallet watch the change addresses. Change beyond the watched range would be as good as lost.
     fn watch_change(&self, node: &dyn Node) -> Result<(), Refusal> {
-        let needed = &self.checked.reach;
+        let needed = &self.checked.unleased_change;
         if needed.is_empty() {
             return Ok(());
         }
@@ -234,11 +234,11 @@ impl Permit {
     fn charge_policy(&self, node: &dyn Node) -> Result<(), Refusal> {
         let Self { signer, requester, checked, audit, .. } = self;
         let now = node.chain().now();
-        let facts = policy_facts(node, signer, requester.coordinator, checked);
-        let participants = rules::pass(node, signer, requester, checked, &facts)?;
+        let input = policy_input(node, signer, requester.coordinator, checked);
+        let participants = rules::pass(node, signer, requester, checked, &input)?;
 
         let enforcer = signer.enforcer();
-        let is_synced = enforcer.release(&facts, &participants, now, audit.release_entry(now).as_ref())?;
+        let is_synced = enforcer.release(&input, &participants, now, audit.release_entry(now).as_ref())?;
 
         // The decision must be durable. If its entry was deferred, the entry of the release is its only record.
         let synced =
@@ -248,8 +248,9 @@ impl Permit {
 
     /// Durably binds the idempotency key to the transaction's coins, so that a retry must conflict with it.
     fn record_idempotency_key(&self) -> Result<(), Refusal> {
-        let Some((key, txid)) = &self.checked.named else { return Ok(()) };
-        let is_recorded = self.signer.payments().remember_payment(key, *txid, &self.checked.own).map_err(storage)?;
+        let Some((key, txid)) = &self.checked.idempotency else { return Ok(()) };
+        let is_recorded =
+            self.signer.payments().remember_payment(key, *txid, &self.checked.own_coins).map_err(storage)?;
         if is_recorded { Ok(()) } else { Err(Refusal::OtherTransaction) }
     }
 }

@@ -2,7 +2,7 @@
 
 use tss_wallet::SessionId;
 use tss_wallet::audit::Entry;
-use tss_wallet::policy::Facts;
+use tss_wallet::policy::Facts as PolicyInput;
 
 use crate::error::state::StateError;
 use crate::node::Node;
@@ -11,11 +11,11 @@ use crate::state::epoch::EpochSigner;
 use crate::wire::refusal::Refusal;
 
 /// The answer to a request that is not allowed now. Notifies the operator if the request has just begun to wait for them.
-pub(super) fn refusal_for(node: &dyn Node, signer: &EpochSigner, facts: &Facts, decision: Decision) -> Refusal {
+pub(super) fn refusal_for(node: &dyn Node, signer: &EpochSigner, input: &PolicyInput, decision: Decision) -> Refusal {
     match decision {
         Decision::Refuse(denial) => {
-            let is_for_operator = facts.coordinator == signer.member();
-            Refusal::Policy(signer.enforcer().explained(denial, facts, is_for_operator))
+            let is_for_operator = input.coordinator == signer.member();
+            Refusal::Policy(signer.enforcer().explained(denial, input, is_for_operator))
         }
         Decision::Crowded => Refusal::TooManyApprovals,
         Decision::Awaits(members) => Refusal::AwaitsApproval(members),
@@ -23,9 +23,9 @@ pub(super) fn refusal_for(node: &dyn Node, signer: &EpochSigner, facts: &Facts, 
         Decision::Wait(asked) => {
             // The request is retried every few moments, so announce it only when it is first opened.
             if asked.opened {
-                node.notify_operator(signer, &facts.request);
+                node.notify_operator(signer, &input.request);
                 tracing::info!(
-                    wallet = signer.name(), request = %SessionId(facts.request), coordinator = %facts.coordinator,
+                    wallet = signer.name(), request = %SessionId(input.request), coordinator = %input.coordinator,
                     expires = asked.expires, "a request waits for this node's operator (listpendingapprovals)"
                 );
             }

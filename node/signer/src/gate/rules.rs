@@ -1,7 +1,7 @@
-//! The one gate before a partial signature, a signed approval or the hand-over to a delegate (ADR 35).
+//! The rules that come before the policy, for a partial signature, a signed approval or the hand-over to a delegate (ADR 35).
 //!
-//! It reads the request's record, the exclusions and the freeze at the moment of the call. Passing it yields the [`Participants`]
-//! that the policy enforcer needs for every decision, so no path reaches the policy around it. Other members' entries can only stop
+//! They read the request's record, the exclusions and the freeze at the moment of the call. Passing them yields the [`Participants`]
+//! that the policy enforcer needs for every decision, so no path reaches the policy around them. Other members' entries can only stop
 //! a signature or add a question for the operator.
 //!
 //! The rules, in the order of `check_standing` (1 to 5) and `pass` (6 to 10):
@@ -24,11 +24,11 @@ use std::collections::BTreeSet;
 use bitcoin::OutPoint;
 use tss_wallet::MemberId;
 use tss_wallet::invoice::Invoice;
-use tss_wallet::policy::{Denial, Facts};
+use tss_wallet::policy::{Denial, Facts as PolicyInput};
 
 use crate::node::Node;
 use crate::policy::enforcer::participants::Participants;
-use crate::records::rejections::{self, Approvals, Rejection, Subject};
+use crate::records::rejections::{self, OwnApprovals, Rejection, RejectionTarget};
 use crate::records::{record, versions};
 use crate::schema::approval::{Answer, Concern};
 use crate::state::epoch::EpochSigner;
@@ -36,25 +36,32 @@ use crate::state::replica::reports;
 use crate::validate::checked::Checked;
 use crate::validate::summary::Requester;
 use crate::wire::approval::{COOKIE_USER, SignedApproval};
-use crate::wire::course::Version;
 use crate::wire::refusal::{Refusal, peer_name};
+use crate::wire::request_facts::Version;
 use crate::wire::warnings::PolicyReplaced;
 
 /// Refuses a request that no policy may allow now.
 pub fn check_standing(
     node: &dyn Node,
     signer: &EpochSigner,
-    asking: &Requester,
+    requester: &Requester,
     request: &[u8; 32],
 ) -> Result<(), Refusal> {
-    let (origin, now) = (origin_of(asking), node.chain().now());
-    signer.check_participants(&[signer.member(), asking.coordinator, origin])?;
+    let origin = origin_of(requester);
+    let now = node.chain().now();
+
+    // Rules 1 and 2.
+    signer.check_participants(&[signer.member(), requester.coordinator, origin])?;
     if signer.index_of(&origin).is_none() {
         return Err(Refusal::NoMember(peer_name(&origin)));
     }
-    if let Some(reason) = rejections::own(signer.member(), signer, request, now) {
+
+    // Rule 3.
+    if let Some(reason) = rejections::own(signer, request, now) {
         return Err(Refusal::Policy(Denial::Rejected(reason)));
     }
+
+    // Rules 4 and 5.
     signer.check_not_frozen()?;
     withdrawal(signer, request, &origin, now).map_or(Ok(()), Err)
 }
@@ -63,51 +70,69 @@ pub fn check_standing(
 pub(super) fn pass(
     node: &dyn Node,
     signer: &EpochSigner,
-    asking: &Requester,
+    requester: &Requester,
     checked: &Checked,
-    facts: &Facts,
+    input: &PolicyInput,
 ) -> Result<Participants, Refusal> {
-    let (request, origin, now) = (&checked.request, origin_of(asking), node.chain().now());
+    let request = &checked.request;
+    let origin = origin_of(requester);
+    let now = node.chain().now();
+
     checked.check_is_for(signer)?;
-    check_standing(node, signer, asking, request)?;
+    check_standing(node, signer, requester, request)?;
     note_ruled_out(node, signer, checked);
-    let approvals = valid_approvals(signer, &asking.provenance.approvals, (request, origin), now);
-    let mut who = Participants {
-        user: asking.provenance.user.clone(),
+
+    // Rules 6 to 8.
+    let approvals = valid_approvals(signer, &requester.provenance.approvals, request, origin, now);
+    let mut participants = Participants {
+        user: requester.provenance.user.clone(),
         eligible: eligible(signer),
         approvals: approvals.into_iter().map(|approval| (approval.member, approval.user)).collect(),
-        can_collect: node.collects_approvals(&asking.coordinator),
+        can_collect: node.collects_approvals(&requester.coordinator),
         other_approvers: other_approvers(node, signer, request),
-        concerns: standing_rejections(node, signer, asking, checked),
+        concerns: standing_rejections(node, signer, requester, checked),
         ..Participants::new(signer.member(), origin)
     };
-    who.concerns.extend(policy_concern(signer.member(), signer));
-    let first_asker = signer.enforcer().approval(request).map(|(question, _)| question.coordinator);
-    if let Some(asker) = first_asker
-        && (!who.eligible.contains(&asker) || withdrawal(signer, request, &asker, now).is_some())
-    {
-        who.concerns.push(Concern::TakenOver(asker));
+    participants.concerns.extend(policy_concern(signer));
+
+    // Rule 9.
+    let first_asker = signer.enforcer().stored_question(request).map(|question| question.coordinator);
+    if let Some(asker) = first_asker {
+        let is_excluded = !participants.eligible.contains(&asker);
+        if is_excluded || withdrawal(signer, request, &asker, now).is_some() {
+            participants.concerns.push(Concern::TakenOver(asker));
+        }
     }
-    // A rule that signs by itself would sign a second payment too.
-    if first_asker.is_some() || signer.enforcer().asks_operator(facts, &who) {
-        note_second_payment(node, signer, checked, &mut who);
+
+    // Rule 10, only where the operator decides: a policy rule that signs by itself would sign a second payment too.
+    if first_asker.is_some() || signer.enforcer().asks_operator(input, &participants) {
+        note_second_payment(node, signer, checked, &mut participants);
     }
-    Ok(who)
+    Ok(participants)
 }
 
 /// Adds the concern that a transaction may pay twice, for a request that is put to the operator.
-pub(super) fn note_second_payment(node: &dyn Node, signer: &EpochSigner, checked: &Checked, who: &mut Participants) {
-    let Some(spend) = checked.spend.as_ref().filter(|_| !who.concerns.contains(&Concern::PaysTwice)) else { return };
+pub(super) fn note_second_payment(
+    node: &dyn Node,
+    signer: &EpochSigner,
+    checked: &Checked,
+    participants: &mut Participants,
+) {
+    let Some(spend) = &checked.spend else { return };
+    if participants.concerns.contains(&Concern::PaysTwice) {
+        return;
+    }
+
     let version =
         Version { inputs: checked.inputs.clone(), recipients: spend.recipients.clone(), is_loose: spend.is_loose };
     if versions::may_pay_twice(node, signer, Some(&checked.request), &version) {
-        who.concerns.push(Concern::PaysTwice);
+        participants.concerns.push(Concern::PaysTwice);
     }
 }
 
 /// The member on which the request was made: the coordinator, unless that acts as a delegate.
-pub fn origin_of(asking: &Requester) -> MemberId {
-    asking.provenance.origin.unwrap_or(asking.coordinator)
+pub fn origin_of(requester: &Requester) -> MemberId {
+    requester.provenance.origin.unwrap_or(requester.coordinator)
 }
 
 /// The refusal of a request that its asker has withdrawn, or that has expired.
@@ -117,9 +142,11 @@ fn withdrawal(signer: &EpochSigner, request: &[u8; 32], asker: &MemberId, now: u
         // A member of 0.2.0 reuses the id when it asks again, and publishes that only after this answer.
         return Some(Refusal::NeedsApproval);
     }
+
     // Until its own operator is asked, this member cannot tell an expiry from a clock that differs from the asker's.
-    signer.enforcer().approval(request)?;
-    record.by_clock(signer, now).state.withdrawal().map(|_| Refusal::Expired)
+    let was_operator_asked = signer.enforcer().stored_question(request).is_some();
+    let has_expired = was_operator_asked && record.by_clock(signer, now).state.withdrawal().is_some();
+    has_expired.then_some(Refusal::Expired)
 }
 
 /// The members of the roster that are neither suspended here nor removed.
@@ -133,19 +160,30 @@ fn eligible(signer: &EpochSigner) -> BTreeSet<MemberId> {
 pub fn valid_approvals(
     signer: &EpochSigner,
     approvals: &[SignedApproval],
-    (request, origin): (&[u8; 32], MemberId),
+    request: &[u8; 32],
+    origin: MemberId,
     now: u64,
 ) -> Vec<SignedApproval> {
     if approvals.is_empty() {
         return Vec::new();
     }
+
+    // A signature cannot be recalled, so its member's later word must override it.
     let mut eligible = eligible(signer);
     let rejections = record::answers(signer, request).into_iter().filter(|answer| answer.rejection.is_some());
     for member in rejections.map(|answer| answer.member).chain(signer.suspended_by(&origin)) {
         eligible.remove(&member);
     }
-    let valid = approvals.iter().filter(|approval| approval.is_valid(&signer.wallet(), request, now));
-    valid.filter(|approval| eligible.remove(&approval.member)).cloned().collect()
+
+    let mut counted = Vec::new();
+    for approval in approvals {
+        if approval.is_valid(&signer.wallet(), request, now) && eligible.contains(&approval.member) {
+            // Each member counts once.
+            eligible.remove(&approval.member);
+            counted.push(approval.clone());
+        }
+    }
+    counted
 }
 
 /// The users who have approved a request on other members. `None` among embedded co-signers, which share one operator.
@@ -153,58 +191,79 @@ pub fn other_approvers(node: &dyn Node, signer: &EpochSigner, request: &[u8; 32]
     if node.is_embedded() {
         return None;
     }
-    let (mut answers, eligible) = (record::answers(signer, request), eligible(signer));
+
+    let mut answers = record::answers(signer, request);
+    let eligible = eligible(signer);
     answers.retain(|answer| {
         answer.member != signer.member() && answer.rejection.is_none() && eligible.contains(&answer.member)
     });
+
+    // Every node has a cookie user, so that name identifies nobody.
     Some(answers.into_iter().filter_map(|answer| answer.user).filter(|user| user != COOKIE_USER).collect())
 }
 
-fn subject_of(checked: &Checked) -> Subject {
+fn rejection_target(checked: &Checked) -> RejectionTarget {
     match &checked.spend {
-        Some(spend) => Subject::Payment {
+        Some(spend) => RejectionTarget::Payment {
             txid: checked.txid,
             invoice: Invoice::paid(&spend.recipients, spend.fee),
             inputs: checked.inputs.clone(),
         },
-        None => Subject::Message(checked.text.clone()),
+        None => RejectionTarget::Message(checked.text.clone()),
     }
 }
 
 /// A rejected request for this payment, which the coordinator names to signers that may not have heard of it.
 pub fn rejected_request(node: &dyn Node, signer: &EpochSigner, checked: &Checked) -> Option<[u8; 32]> {
-    let subject = checked.spend.is_some().then(|| subject_of(checked))?;
-    let known = rejections::known(node, signer, &checked.request, &subject);
+    let target = checked.spend.is_some().then(|| rejection_target(checked))?;
+    let known = rejections::known(node, signer, &checked.request, &target);
     known.iter().find(|rejection| rejection.is_heeded).map(|rejection| rejection.request)
 }
 
 /// The rejections of this payment that the operator has not overruled.
-fn standing_rejections(node: &dyn Node, signer: &EpochSigner, asking: &Requester, checked: &Checked) -> Vec<Concern> {
+fn standing_rejections(
+    node: &dyn Node,
+    signer: &EpochSigner,
+    requester: &Requester,
+    checked: &Checked,
+) -> Vec<Concern> {
     let request = &checked.request;
-    let subject = subject_of(checked);
-    let known = rejections::known(node, signer, request, &subject);
+    let target = rejection_target(checked);
+    let known = rejections::known(node, signer, request, &target);
+
+    // This member may have been away, so the coordinator can report a rejection that has not arrived yet.
     let is_unknown = |rejected: &[u8; 32]| known.iter().all(|rejection| rejection.request != *rejected);
-    let reported = asking.provenance.rejected.filter(is_unknown);
+    let reported = requester.provenance.rejected.filter(is_unknown);
+
     // A question stays open if the rejection that raised it is forgotten.
-    let mut shown = signer.enforcer().question(request).and_then(|question| question.concerns).unwrap_or_default();
+    let mut shown =
+        signer.enforcer().unanswered_question(request).and_then(|question| question.concerns).unwrap_or_default();
     shown.retain(Concern::is_rejection);
+
     if known.is_empty() && reported.is_none() && shown.is_empty() {
         return Vec::new();
     }
-    let approvals = Approvals::read(signer, request, &subject, node.chain().now());
-    let approval = approvals.of_request();
-    let applies = |rejection: &&Rejection| match approval {
-        _ if asking.coordinator == signer.member() => approval.is_none() && binds_coordinator(node, signer, rejection),
+
+    let approvals = OwnApprovals::read(signer, request, &target, node.chain().now());
+    let approved = approvals.of_request();
+    let applies = |rejection: &&Rejection| {
+        if requester.coordinator == signer.member() {
+            return approved.is_none() && binds_coordinator(node, signer, rejection);
+        }
+        let Some(approved) = approved else { return true };
         // Rejecting a later duplicate does not take back the approval of the payment that it duplicates.
-        Some(approval) => rejection.request == *request || rejection.answer.time < approval.asked,
-        None => true,
+        rejection.request == *request || rejection.answer.time < approved.asked
     };
     let heeded = known.iter().filter(|rejection| rejection.is_heeded).filter(applies).map(Rejection::concern);
-    let reported = reported.filter(|rejected| approval.is_none() || rejected == request);
+
+    // A report has no time, so after an approval it counts only if it is about this very request.
+    let reported = reported.filter(|rejected| approved.is_none() || rejected == request);
     let reported = reported.map(|request| Concern::Rejected { request, reason: String::new() });
+
     let mut standing: Vec<Concern> = Vec::new();
     for concern in heeded.chain(reported).chain(shown) {
-        if !approvals.overrule(&concern) && !standing.iter().any(|other| other.is_same(&concern)) {
+        let is_listed = standing.iter().any(|other| other.is_same(&concern));
+        if !is_listed && !approvals.overrule(&concern) {
             standing.push(concern);
         }
     }
@@ -214,19 +273,31 @@ fn standing_rejections(node: &dyn Node, signer: &EpochSigner, asking: &Requester
 /// Every payment has a co-signer, which asks about each rejection. The coordinator may have no operator, so it asks only if its
 /// operator has given the rejection, or was asked about the rejected request and has no approval of it that still counts.
 fn binds_coordinator(node: &dyn Node, signer: &EpochSigner, rejection: &Rejection) -> bool {
-    rejection.answer.member == signer.member()
-        || signer.enforcer().approval(&rejection.request).is_some_and(|(row, _)| {
-            row.answer != Some(Answer::Approved)
-                || withdrawal(signer, &rejection.request, &row.coordinator, node.chain().now()).is_some()
-        })
+    if rejection.answer.member == signer.member() {
+        return true;
+    }
+
+    let Some(question) = signer.enforcer().stored_question(&rejection.request) else { return false };
+    if question.answer != Some(Answer::Approved) {
+        return true;
+    }
+
+    // An approval does not outlast the withdrawal of its request.
+    withdrawal(signer, &rejection.request, &question.coordinator, node.chain().now()).is_some()
 }
 
 /// The reason to ask the operator about every request, while the policy may be outdated. A member that has never been given a policy
 /// has lost none, so a regtest script can put its snapshot back and pay.
-pub fn policy_concern(me: MemberId, signer: &EpochSigner) -> Option<Concern> {
+pub fn policy_concern(signer: &EpochSigner) -> Option<Concern> {
     let enforcer = signer.enforcer();
-    let had_policy = || enforcer.policy_version() > 0 || reports::<PolicyReplaced>(signer.replica()).contains_key(&me);
-    (enforcer.is_policy_unconfirmed() && had_policy()).then_some(Concern::PolicyUnconfirmed)
+    if !enforcer.is_policy_unconfirmed() {
+        return None;
+    }
+
+    // The lost writes may include the first policy. The report that this member had published then still shows it.
+    let had_policy =
+        enforcer.policy_version() > 0 || reports::<PolicyReplaced>(signer.replica()).contains_key(&signer.member());
+    had_policy.then_some(Concern::PolicyUnconfirmed)
 }
 
 /// Lets the policy disregard this member's signatures of transactions that a block has ruled out.

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use bitcoin::{Amount, Denomination, Script, ScriptBuf};
 use tss_wallet::MemberId;
 use tss_wallet::audit::Entry;
-use tss_wallet::policy::{Facts, Subject};
+use tss_wallet::policy::{Facts as PolicyInput, Subject as PolicySubject};
 
 use crate::env::clock::clock_bounds;
 use crate::error::state::StateError;
@@ -15,7 +15,7 @@ use crate::state::retirement::Successor;
 use crate::state::rosters::Departed;
 use crate::validate::checked::Checked;
 use crate::validate::conflicts::redirected;
-use crate::validate::facts::facts;
+use crate::validate::policy_input::gather;
 use crate::validate::summary::{Requester, entry};
 
 /// Why no coins may move to a wallet.
@@ -35,6 +35,8 @@ pub enum UnfitSuccessor {
     Unreadable(#[from] StateError),
 }
 
+/// Checks that coins may move to a wallet.
+///
 /// Uses only first-hand knowledge, so that one member's false report cannot hold up a move.
 pub fn check_successor(successor: &EpochSigner) -> Result<(), UnfitSuccessor> {
     if successor.retirement().retired_for().is_some() {
@@ -43,7 +45,10 @@ pub fn check_successor(successor: &EpochSigner) -> Result<(), UnfitSuccessor> {
     if successor.is_out() {
         return Err(UnfitSuccessor::Removed);
     }
-    successor.departed(&successor.public().roster)?.map_or(Ok(()), |departed| Err(UnfitSuccessor::Exposed(departed)))
+    if let Some(departed) = successor.departed(&successor.public().roster)? {
+        return Err(UnfitSuccessor::Exposed(departed));
+    }
+    Ok(())
 }
 
 /// Gives an embedded co-signer the addresses of the successor, whose shares other embedded co-signers hold.
@@ -63,11 +68,14 @@ pub fn successor_scripts<'a>(
     let successor = signer.retirement().successor()?;
     let held = node.signer(&successor.wallet).filter(|held| check_successor(held).is_ok());
     let mut addresses = signer.retirement().addresses();
+
+    // Only addresses that this member has derived itself count, so a coordinator cannot name others.
     match held {
         Some(held) => addresses.update(held.wallet(), held.keys(), held.leases()),
         None if addresses.is_embedded && addresses.wallet == Some(successor.wallet) => {}
         None => return None,
     }
+
     let paid: HashSet<ScriptBuf> =
         scripts.into_iter().filter_map(|script| addresses.scripts.get(script).cloned()).collect();
     (!paid.is_empty()).then_some((successor, paid))
@@ -76,33 +84,54 @@ pub fn successor_scripts<'a>(
 /// The successor that a request pays, with the scripts that are its own. Coins of a registered descriptor are not moved but paid:
 /// the successor's quorum could spend them alone.
 fn moved(node: &dyn Node, signer: &EpochSigner, checked: &Checked) -> Option<(Successor, HashSet<ScriptBuf>)> {
-    let spend = checked.spend.as_ref().filter(|spend| !spend.is_loose && !checked.spends_registered)?;
+    let spend = checked.spend.as_ref()?;
+    // With a loose sighash type, others can change where the coins go.
+    if spend.is_loose || checked.spends_registered {
+        return None;
+    }
     successor_scripts(node, signer, spend.recipients.iter().map(|(script, _)| script.as_script()))
 }
 
-/// The facts on which the policy decides, without the outputs that move coins to the successor.
-pub(crate) fn policy_facts(node: &dyn Node, signer: &EpochSigner, coordinator: MemberId, checked: &Checked) -> Facts {
-    let mut facts = facts(node.chain(), coordinator, checked);
+/// What the policy decides on, without the outputs that move coins to the successor.
+pub(crate) fn policy_input(
+    node: &dyn Node,
+    signer: &EpochSigner,
+    coordinator: MemberId,
+    checked: &Checked,
+) -> PolicyInput {
+    let mut input = gather(node.chain(), coordinator, checked);
     if let Some(proof) = &checked.proof {
-        return signer.enforcer().facts_of_proof(facts, &proof.as_spend);
+        return signer.enforcer().input_of_proof(input, &proof.as_spend);
     }
-    if let Some((successor, mut kept)) = moved(node, signer, checked)
-        && successor.effective.is_none_or(|time| time <= node.chain().now().min(clock_bounds(node.chain()).1))
-        && let Subject::Transaction(spend) = &mut facts.subject
+
+    let Some((successor, mut kept_scripts)) = moved(node, signer, checked) else { return input };
+    if has_taken_effect(node, &successor)
+        && let PolicySubject::Transaction(spend) = &mut input.subject
     {
-        spend.recipients.retain(|(script, _)| !kept.contains(script));
-        kept.extend(checked.change_scripts.iter().cloned());
-        facts.redirected = redirected(node.chain(), spend, &kept);
+        spend.recipients.retain(|(script, _)| !kept_scripts.contains(script));
+
+        // The fee bump of a move pays the successor less, which must not count as redirecting a payment.
+        kept_scripts.extend(checked.change_scripts.iter().cloned());
+        input.redirected = redirected(node.chain(), spend, &kept_scripts);
     }
-    facts
+    input
+}
+
+/// Naming a successor loosens the policy, so it waits for the policy's delay. Setting the clock forward must not skip that.
+fn has_taken_effect(node: &dyn Node, successor: &Successor) -> bool {
+    let Some(effective) = successor.effective else { return true };
+    let now = node.chain().now();
+    let (_, latest_plausible) = clock_bounds(node.chain());
+    effective <= now.min(latest_plausible)
 }
 
 /// A request's audit log entry. That of a move also names the successor and the amount.
-pub(crate) fn audit_entry(node: &dyn Node, signer: &EpochSigner, asking: &Requester, checked: &Checked) -> Entry {
-    let mut entry = entry(node.chain(), asking, checked);
+pub(crate) fn audit_entry(node: &dyn Node, signer: &EpochSigner, requester: &Requester, checked: &Checked) -> Entry {
+    let mut entry = entry(node.chain(), requester, checked);
     if let Some((successor, scripts)) = moved(node, signer, checked) {
-        let paid = checked.spend.iter().flat_map(|spend| &spend.recipients).filter(|paid| scripts.contains(&paid.0));
-        let total = paid.fold(Amount::ZERO, |sum, paid| sum.checked_add(paid.1).unwrap_or(Amount::MAX));
+        let recipients = checked.spend.iter().flat_map(|spend| &spend.recipients);
+        let amounts = recipients.filter(|(script, _)| scripts.contains(script)).map(|(_, amount)| *amount);
+        let total = amounts.fold(Amount::ZERO, |sum, amount| sum.checked_add(amount).unwrap_or(Amount::MAX));
         let total = total.display_in(Denomination::Bitcoin);
         entry.detail.push_str(&format!("; moves {total} to the successor {:?}", successor.name));
     }

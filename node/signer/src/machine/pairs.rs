@@ -47,6 +47,7 @@ impl BanList for WalletBans<'_> {
                 "a pair ban could not be stored; it stays in force, but a restart before it is stored would lose it"
             );
         }
+
         if let Some(member) = signer.public().roster.member(party) {
             node.announce_ban(signer, *member);
         }
@@ -78,7 +79,11 @@ impl<'a> Pairs<WalletBans<'a>> {
 impl<B: BanList> Pairs<B> {
     /// Fails if one of the pairs is banned.
     pub fn check(&self) -> Result<(), SignError> {
-        let banned = if self.locks.is_empty() { return Ok(()) } else { self.bans.banned() };
+        if self.locks.is_empty() {
+            return Ok(());
+        }
+
+        let banned = self.bans.banned();
         let found = self.locks.values().find(|(party, _)| banned.contains(party));
         found.map_or(Ok(()), |(party, _)| Err(SignError::Banned(*party)))
     }
@@ -93,7 +98,7 @@ impl<B: BanList> Pairs<B> {
         let needs_locks = session.may_check_pair_secret(from);
         let mut step = || {
             let result = session.receive(from, body);
-            // The error names one culprit, which `run` bans.
+            // The error names one culprit, which `run` bans. Other signers may have failed their checks in the same step.
             if let Err(SignError::Ban { culprit, what }) = &result {
                 for &other in session.bans().iter().filter(|party| *party != culprit) {
                     self.bans.ban(other, &SignError::Ban { culprit: other, what: what.clone() });
@@ -101,6 +106,7 @@ impl<B: BanList> Pairs<B> {
             }
             result
         };
+
         if needs_locks { self.run_locked(&mut step) } else { self.run(&mut step) }
     }
 
@@ -121,8 +127,10 @@ impl<B: BanList> Pairs<B> {
         self.run(step)
     }
 
+    /// Runs one step of a session unless a pair is banned, and bans the culprit of a failed check.
     fn run<T>(&self, step: impl FnOnce() -> Result<T, SignError>) -> Result<T, SignError> {
         self.check()?;
+
         let result = step();
         if let Err(error) = &result
             && error.verdict() == Verdict::Ban
@@ -133,6 +141,8 @@ impl<B: BanList> Pairs<B> {
             self.bans.ban(party, error);
             return result;
         }
+
+        // Another session may have banned a pair during a step that ran without the locks.
         self.check()?;
         result
     }

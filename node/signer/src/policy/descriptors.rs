@@ -77,6 +77,7 @@ fn branches(engine: &dyn ScriptEngine, text: &str) -> Result<[DescriptorFacts; 2
     if found.iter().any(|branch| !branch.expands) {
         return Err(DescriptorError::Hardened);
     }
+
     let are_ranged = found.iter().all(|branch| branch.ranged && branch.single_type);
     found.try_into().ok().filter(|_| are_ranged).ok_or(DescriptorError::Branches)
 }
@@ -91,6 +92,8 @@ pub fn check(engine: &dyn ScriptEngine, keys: &Keychains, text: &str) -> Result<
     if has_own_key {
         return Ok(());
     }
+
+    // The descriptor is refused. The rest only finds the most helpful error.
     let accounts = AddressType::ALL.into_iter().filter_map(|kind| keys.account(kind));
     let xpubs = Vec::from_iter(accounts.map(|account| account.xpub.to_string()));
     let uses = key_uses(&branches[0].normalized);
@@ -111,16 +114,17 @@ pub fn check_signable(
     for (number, branch) in (0_u8..).zip(branches(engine, text)?) {
         let uses = key_uses(&branch.normalized);
         let mut listed = HashSet::new();
-        if !uses
-            .iter()
-            .filter(|found| found.function.contains("multi"))
-            .all(|found| listed.insert((found.call, found.key)))
-        {
-            return Err(DescriptorError::RepeatedKey);
+        for found in uses.iter().filter(|found| found.function.contains("multi")) {
+            if !listed.insert((found.call, found.key)) {
+                return Err(DescriptorError::RepeatedKey);
+            }
         }
+
         for (kind, account) in AddressType::ALL.into_iter().filter_map(|kind| Some((kind, keys.account(kind)?))) {
             let xpub = account.xpub.to_string();
-            let is_crossing = (kind == AddressType::Bech32m) != branch.normalized.starts_with("tr(");
+            let is_taproot_key = kind == AddressType::Bech32m;
+            let is_taproot_descriptor = branch.normalized.starts_with("tr(");
+            let is_crossing = is_taproot_key != is_taproot_descriptor;
             for KeyUse { key, function, .. } in uses.iter().filter(|found| found.key.contains(&xpub)) {
                 if *function == "musig" {
                     return Err(DescriptorError::Musig);

@@ -5,9 +5,9 @@
 //! is in memory during signing and is written to disk on that release, so an attempt that ends earlier, even in a
 //! crash, leaves no reservation. Opening fails if the audit log does not end at its recorded head.
 
-pub mod approvals;
+mod approvals;
 pub mod counter;
-pub mod decision;
+mod decision;
 mod initial_policy;
 #[cfg(test)]
 mod lifetime_tests;
@@ -31,21 +31,22 @@ use bitcoin::{Amount, Network, OutPoint};
 use parking_lot::{Mutex, MutexGuard};
 use tss_wallet::audit::{self, AuditError, Entry, Head};
 use tss_wallet::policy::{
-    ClosestRule, Denial, Facts, FullPolicy, Reservation, Restrictions, Spend, SpendBook, Subject, Verdict,
+    ClosestRule, Denial, Facts as PolicyInput, FullPolicy, Reservation, Restrictions, Spend, SpendBook,
+    Subject as PolicySubject, Verdict,
 };
 use tss_wallet::store::{Batch, Sync};
 use tss_wallet::wallet::engine::ScriptEngine;
 use tss_wallet::{Family, MemberId, WalletDb};
 
 use crate::env::{Instant, caller};
-use crate::error::state::{GuardError, StateError};
-use crate::policy::approvals::{Approvals, Asked};
+use crate::error::state::{EnforcerError, StateError};
 use crate::policy::descriptors::{DescriptorCache, Registered};
 use crate::policy::enforcer::decision::check_still_allowed;
 use crate::policy::enforcer::log_limits::{Decided, LogLimits};
 use crate::policy::enforcer::old_state::PolicyTrust;
 use crate::policy::enforcer::participants::Participants;
 use crate::policy::enforcer::policy_rows::Scheduled;
+use crate::policy::questions::{Asked, Questions};
 use crate::schema::counter::OwnCounter;
 use crate::schema::keys::{AUDIT_HEAD, SPEND_PREFIX};
 use crate::schema::records::VersionedPolicy;
@@ -78,16 +79,18 @@ pub(crate) struct State {
     pub policy: Option<FullPolicy>,
     scheduled: Option<Scheduled>,
     policy_trust: PolicyTrust,
+    /// The spends that count against the limits: those being signed, and those released.
     pub book: SpendBook,
+    /// The end of the audit log.
     pub head: Head,
-    pub approvals: Approvals,
+    pub questions: Questions,
     pub counter: OwnCounter,
     /// The highest value of the signing counter that is known to be durable.
-    pub settled: u64,
+    pub synced_count: u64,
     /// Peers that have reported this member's signing counter since startup, and whether each report applies to the
     /// current epoch.
     pub counter_replies: BTreeMap<MemberId, bool>,
-    refusals: LogLimits,
+    log_limits: LogLimits,
     /// The latest requests whose wait for other members' approvals is in the audit log.
     awaiting: VecDeque<[u8; 32]>,
 }
@@ -105,8 +108,8 @@ impl State {
         self.policy.as_ref().is_some_and(FullPolicy::counts_users_once)
     }
 
-    fn closest_rule(&self, facts: &Facts) -> Option<ClosestRule> {
-        self.policy.as_ref()?.closest_rule(facts, &self.book)
+    fn closest_rule(&self, input: &PolicyInput) -> Option<ClosestRule> {
+        self.policy.as_ref()?.closest_rule(input, &self.book)
     }
 }
 
@@ -133,16 +136,19 @@ impl fmt::Debug for PolicyEnforcer {
 impl PolicyEnforcer {
     /// Loads the stored state. An empty database yields the state of a new wallet.
     pub fn open(db: Arc<WalletDb>, network: Network) -> Result<Self, StateError> {
-        let damaged = |error: GuardError| StateError::Guard(db.path().to_owned(), error);
+        let damaged = |error: EnforcerError| StateError::Enforcer(db.path().to_owned(), error);
         let (version, policy) = policy_rows::read(&db, network)?;
         let scheduled = policy_rows::read_scheduled(&db, version)?;
+
         let mut book = SpendBook::default();
         for (key, value) in db.rows_with_prefix(Family::Claims, SPEND_PREFIX)? {
             let request = key.strip_prefix(SPEND_PREFIX).and_then(|key| <[u8; 32]>::try_from(key).ok());
             let entry = postcard::from_bytes::<Reservation>(&value).ok();
-            let (request, entry) = request.zip(entry).ok_or_else(|| damaged(GuardError::Book))?;
+            let (request, entry) = request.zip(entry).ok_or_else(|| damaged(EnforcerError::Book))?;
             book.insert(request, entry);
         }
+
+        // A log that does not end at its recorded head was cut or changed.
         let head = match db.get(Family::Claims, AUDIT_HEAD)? {
             Some(stored) => postcard::from_bytes(&stored).map_err(|_| damaged(AuditError::Missing(0).into()))?,
             None => Head::EMPTY,
@@ -155,14 +161,17 @@ impl PolicyEnforcer {
                 return Err(damaged(AuditError::Changed(last).into()));
             }
         }
-        let approvals = Approvals::open(&db).map_err(|error| match error {
-            crate::policy::approvals::OpenError::Store(error) => StateError::Store(error),
-            crate::policy::approvals::OpenError::Damaged => damaged(GuardError::Approval),
+
+        let questions = Questions::open(&db).map_err(|error| match error {
+            crate::policy::questions::OpenError::Store(error) => StateError::Store(error),
+            crate::policy::questions::OpenError::Damaged => damaged(EnforcerError::Question),
         })?;
         let counter = Self::open_counter(&db)?;
-        let settled = counter.count();
-        let (counter_replies, refusals) = (BTreeMap::new(), LogLimits::default());
+        let synced_count = counter.count();
+        let counter_replies = BTreeMap::new();
+        let log_limits = LogLimits::default();
         let awaiting = VecDeque::new();
+
         let state = State {
             version,
             policy,
@@ -170,11 +179,11 @@ impl PolicyEnforcer {
             policy_trust: PolicyTrust::read(&db)?,
             book,
             head,
-            approvals,
+            questions,
             counter,
-            settled,
+            synced_count,
             counter_replies,
-            refusals,
+            log_limits,
             awaiting,
         };
         let enforcer = Self {
@@ -191,8 +200,8 @@ impl PolicyEnforcer {
         self.state.lock()
     }
 
-    fn failed(&self, error: GuardError) -> StateError {
-        StateError::Guard(PathBuf::from(self.db.path()), error)
+    fn failed(&self, error: EnforcerError) -> StateError {
+        StateError::Enforcer(PathBuf::from(self.db.path()), error)
     }
 
     /// The policy in force and its version, without its further settings.
@@ -236,9 +245,9 @@ impl PolicyEnforcer {
     }
 
     /// Applies the policy's `cross_scheme` to a request's first input that a generated key would sign by the other scheme.
-    pub(crate) fn check_schemes(&self, crossing: Option<u32>) -> Result<(), Refusal> {
+    pub(crate) fn check_schemes(&self, cross_scheme_input: Option<u32>) -> Result<(), Refusal> {
         let setting = self.state().policy.as_ref().map(|full| full.restrictions.cross_scheme).unwrap_or_default();
-        setting.check(crossing).map_err(Refusal::Policy)
+        setting.check(cross_scheme_input).map_err(Refusal::Policy)
     }
 
     /// The registered descriptors, as the policy spells them.
@@ -262,13 +271,14 @@ impl PolicyEnforcer {
         if is_registered { Ok(()) } else { Err(Refusal::Policy(Denial::NoRule)) }
     }
 
-    /// The facts of a proof: those of a message, unless the policy allows more for the same request as a transaction, as policies
+    /// The policy's input for a proof: that of a message, unless the policy allows more for the same request as a transaction, as policies
     /// for earlier releases may. That grants nothing, because a coordinator could leave the text out.
-    pub(crate) fn facts_of_proof(&self, as_message: Facts, spend: &Spend) -> Facts {
+    pub(crate) fn input_of_proof(&self, as_message: PolicyInput, spend: &Spend) -> PolicyInput {
         let state = self.state();
         let Some(full) = state.policy.as_ref().filter(|full| !full.policy.test_acceptance) else { return as_message };
-        let as_transaction = Facts { subject: Subject::Transaction(spend.clone()), ..as_message.clone() };
-        let rank = |facts: &Facts| match full.judge(facts, &state.book) {
+
+        let as_transaction = PolicyInput { subject: PolicySubject::Transaction(spend.clone()), ..as_message.clone() };
+        let rank = |input: &PolicyInput| match full.judge(input, &state.book) {
             Verdict::Refuse(_) => 0,
             Verdict::Ask { .. } => 1,
             Verdict::Sign { .. } => 2,
@@ -277,8 +287,13 @@ impl PolicyEnforcer {
     }
 
     /// Adds the closest rule to a denial that no rule allows a request. Only this member's own requests get the rule's figures.
-    pub(crate) fn explained(&self, denial: Denial, facts: &Facts, is_for_operator: bool) -> Denial {
-        match (denial == Denial::NoRule).then(|| self.state().closest_rule(facts)).flatten() {
+    pub(crate) fn explained(&self, denial: Denial, input: &PolicyInput, is_for_operator: bool) -> Denial {
+        if denial != Denial::NoRule {
+            return denial;
+        }
+
+        let closest = self.state().closest_rule(input);
+        match closest {
             Some(closest) if is_for_operator => closest.for_operator(),
             Some(closest) => closest.for_coordinator(),
             None => denial,
@@ -307,6 +322,7 @@ impl PolicyEnforcer {
         if signed.is_empty() {
             return;
         }
+
         let others =
             Vec::from_iter(signed.into_iter().flat_map(|spend| spend.inputs).filter(|coin| !own.contains(coin)));
         let spent = if others.is_empty() { BTreeSet::new() } else { spent_in_blocks(&others) };
@@ -314,9 +330,9 @@ impl PolicyEnforcer {
     }
 
     /// A coin that was already signed for in other transactions, so that the request would need operator approval.
-    pub fn signed_for_others(&self, facts: &Facts) -> Option<OutPoint> {
+    pub fn signed_for_others(&self, input: &PolicyInput) -> Option<OutPoint> {
         let state = self.state();
-        state.policy.as_ref()?.policy.signed_for_others(facts, &state.book)
+        state.policy.as_ref()?.policy.signed_for_others(input, &state.book)
     }
 
     /// Ends a signing attempt and frees its reservation, unless a partial signature was released.
@@ -326,20 +342,24 @@ impl PolicyEnforcer {
 
     /// The final check before a partial signature is released, run for one request at a time. The current policy must
     /// allow the request, given everything released in the meantime.
-    /// The reservation becomes permanent and is durable on return.
-    /// Returns whether there was one, and so all earlier writes are durable too.
+    ///
+    /// Returns true if the request has a reservation. That is then permanent, and durable together with all earlier writes.
+    /// Otherwise nothing was synced.
     pub(crate) fn release(
         &self,
-        facts: &Facts,
-        who: &Participants,
+        input: &PolicyInput,
+        participants: &Participants,
         now: u64,
         entry: Option<&Entry>,
     ) -> Result<bool, Refusal> {
         let mut state = self.state();
-        check_still_allowed(&state, facts, who, now)?;
+        check_still_allowed(&state, input, participants, now)?;
+
         let storage = |error: StateError| Refusal::Storage(error.to_string());
-        let is_reserved = self.write_release(&mut state, facts, entry).map_err(storage)?;
+        let is_reserved = self.write_release(&mut state, input, entry).map_err(storage)?;
         drop(state);
+
+        // Without the lock, so that other requests need not wait for the disk.
         if is_reserved {
             self.sync().map_err(storage)?;
         }
@@ -347,17 +367,19 @@ impl PolicyEnforcer {
     }
 
     /// Writes the reservation and audit entry of a release. Returns true if something was reserved.
-    fn write_release(&self, state: &mut State, facts: &Facts, entry: Option<&Entry>) -> Result<bool, StateError> {
+    fn write_release(&self, state: &mut State, input: &PolicyInput, entry: Option<&Entry>) -> Result<bool, StateError> {
         let mut batch = Batch::new();
-        let reserved = reserve(state, facts);
+        let reserved = reserve(state, input);
         if let Some((reservation, memory_seconds)) = &reserved {
             for old in state.book.forget_before(reservation.block_time.saturating_sub(*memory_seconds)) {
                 batch.delete(Family::Claims, spend_key(&old));
             }
             let stored = encode(reservation).map_err(|error| self.failed(error))?;
-            batch.put(Family::Claims, spend_key(&facts.request), stored);
+            batch.put(Family::Claims, spend_key(&input.request), stored);
         }
+
         let head = entry.map_or(Ok(state.head), |entry| self.append_to(&mut batch, &state.head, entry))?;
+
         let is_reserved = reserved.is_some();
         let mut counter = state.counter.clone();
         if is_reserved {
@@ -369,10 +391,13 @@ impl PolicyEnforcer {
                 encode(&counter).map_err(|error| self.failed(error))?,
             );
         }
+
+        // The counter and the reservation take effect in memory only once the write has succeeded.
         self.db.write(&batch, Sync::No)?;
-        (state.head, state.counter) = (head, counter);
+        state.head = head;
+        state.counter = counter;
         if let Some((reservation, _)) = reserved {
-            state.book.insert(facts.request, reservation);
+            state.book.insert(input.request, reservation);
         }
         Ok(is_reserved)
     }
@@ -392,7 +417,7 @@ impl PolicyEnforcer {
         let count = self.state().counter.count();
         self.db.sync()?;
         let mut state = self.state();
-        state.settled = state.settled.max(count);
+        state.synced_count = state.synced_count.max(count);
         Ok(())
     }
 
@@ -408,7 +433,7 @@ impl PolicyEnforcer {
 
     /// The durable value of this member's signing counter.
     pub fn synced_count(&self) -> u64 {
-        self.state().settled
+        self.state().synced_count
     }
 
     /// Appends an audit entry. It becomes durable with the next sync.
@@ -430,7 +455,7 @@ impl PolicyEnforcer {
 
     /// Appends any other outcome of an unsigned request to the audit log, under the rate limit for refusals.
     pub fn log_rate_limited(&self, mut entry: Entry) -> Result<(), StateError> {
-        let admitted = self.state().refusals.admit(Decided::Refused, &mut entry, Instant::now());
+        let admitted = self.state().log_limits.admit(Decided::Refused, &mut entry, Instant::now());
         if admitted { self.log(&entry) } else { Ok(()) }
     }
 
@@ -479,7 +504,8 @@ impl PolicyEnforcer {
 
     /// Verifies the hash chain one entry at a time, because the log may not fit in memory.
     fn follow(&self, head: &Head) -> Result<Result<(), AuditError>, StateError> {
-        let (mut at, mut seen) = (Head::EMPTY, 0_u64);
+        let mut at = Head::EMPTY;
+        let mut seen = 0_u64;
         for row in self.db.each(Family::Audit)? {
             let (key, value) = row?;
             seen += 1;
@@ -490,10 +516,11 @@ impl PolicyEnforcer {
                 }
             }
         }
+
         // The only rows allowed beyond the head are those appended during verification.
-        let (found, now) = (seen, self.head().entries);
-        if found > now {
-            return Ok(Err(AuditError::End { found, expected: now }));
+        let expected = self.head().entries;
+        if seen > expected {
+            return Ok(Err(AuditError::End { found: seen, expected }));
         }
         Ok(audit::verify_end(&at, head))
     }
@@ -501,9 +528,9 @@ impl PolicyEnforcer {
 
 /// The reservation to record for a signed request, and its retention in seconds. `None` if no policy check would use
 /// it.
-fn reserve(state: &State, facts: &Facts) -> Option<(Reservation, u64)> {
+fn reserve(state: &State, input: &PolicyInput) -> Option<(Reservation, u64)> {
     let memory_seconds = state.policy.as_ref()?.memory_seconds()?;
-    Some((state.book.with_known(&facts.request, Reservation::of(facts)?), memory_seconds))
+    Some((state.book.with_known(&input.request, Reservation::of(input)?), memory_seconds))
 }
 
 fn add_reason(entry: &mut Entry, reason: &str) {

@@ -1,4 +1,4 @@
-//! Reads and writes the replicated entries of which a request's record is made.
+//! Reads the replicated entries of which a request's record is made.
 
 use serde::de::DeserializeOwned;
 use tss_wallet::MemberId;
@@ -60,6 +60,7 @@ pub fn read_of<T: DeserializeOwned>(
     read(signer, prefix, Some(id)).into_iter().find(|entry| entry.author == *author).map(|entry| entry.value)
 }
 
+/// Bounds another member's Unix time, so that sums and dates made from it cannot overflow.
 pub(super) fn plausible(time: u64) -> u64 {
     time.min(u32::MAX.into())
 }

@@ -9,7 +9,7 @@ use tss_wallet::{MemberId, WalletId};
 use crate::records::entries::read_since;
 use crate::records::{record, rejection_index};
 use crate::state::epoch::EpochSigner;
-use crate::wire::course::{HANDOVER, Handover};
+use crate::wire::request_facts::{HANDOVER, Handover};
 
 /// What still counts of the summaries among a wallet's facts, by author. Those of the `held` wallets are left out, because this
 /// member's own copy of their records is more recent.
@@ -21,6 +21,7 @@ pub fn received(signer: &EpochSigner, held: &[Arc<impl AsRef<EpochSigner>>], now
         if is_held || !record::is_heeded(signer, &entry.author) {
             continue;
         }
+
         let mut summary = entry.value;
         summary.rejections.retain(|rejection| rejection.time >= oldest);
         summary.calls.retain(|cut_off| cut_off.call.until > now);

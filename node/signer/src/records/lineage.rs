@@ -27,6 +27,7 @@ pub struct Relative<S> {
 pub fn successors(signer: &EpochSigner) -> BTreeSet<WalletId> {
     let facts = signer.replica().cached(Topic::WARNING, RetiredFor::SUBJECT);
     let facts = rows::or_warn(signer.db(), facts).unwrap_or_default();
+
     let is_heeded = |fact: &&Fact| {
         fact.subject == RetiredFor::SUBJECT
             && signer.others().any(|member| member == fact.author)
@@ -38,9 +39,14 @@ pub fn successors(signer: &EpochSigner) -> BTreeSet<WalletId> {
 
 /// All that can be reached from a wallet along these links.
 fn reachable(start: WalletId, links: &[(WalletId, WalletId)]) -> BTreeSet<WalletId> {
-    let (mut found, mut next) = (BTreeSet::new(), vec![start]);
+    let mut found = BTreeSet::new();
+    let mut next = vec![start];
     while let Some(wallet) = next.pop() {
-        next.extend(links.iter().filter(|(from, to)| *from == wallet && found.insert(*to)).map(|(_, to)| *to));
+        for (from, to) in links {
+            if *from == wallet && found.insert(*to) {
+                next.push(*to);
+            }
+        }
     }
     found
 }
@@ -51,10 +57,13 @@ pub fn relatives<S: AsRef<EpochSigner>>(wallet: WalletId, held: impl IntoIterato
     if held.len() < 2 {
         return Vec::new();
     }
+
     let links = held.iter().flat_map(|(from, signer)| successors(S::as_ref(signer)).into_iter().map(|to| (*from, to)));
     let forward = Vec::from_iter(links);
     let backward = Vec::from_iter(forward.iter().map(|(from, to)| (*to, *from)));
-    let (later, earlier) = (reachable(wallet, &forward), reachable(wallet, &backward));
+    let later = reachable(wallet, &forward);
+    let earlier = reachable(wallet, &backward);
+
     let related = held.into_iter().filter(|(id, _)| *id != wallet && (later.contains(id) || earlier.contains(id)));
     related.map(|(id, signer)| Relative { share_state: signer, is_predecessor: earlier.contains(&id) }).collect()
 }

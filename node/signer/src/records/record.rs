@@ -12,11 +12,11 @@ use crate::lifecycle::{Event, State};
 use crate::records::entries::{Published, plausible, read, read_of};
 use crate::state::epoch::EpochSigner;
 use crate::wire::approval::user_name;
-use crate::wire::course::{
-    ANSWER, ANSWERING_USER, ASKING_USER, Ask, CHANGE, COMMENT, DetailedAsk, Ending, KEY, MAX_INPUTS, MAX_REASON,
-    MAX_RECIPIENTS, Matter, OperatorAnswer, PAYMENT,
-};
 use crate::wire::refusal::peer_name;
+use crate::wire::request_facts::{
+    ANSWER, ANSWERING_USER, ASKING_USER, Ask, CHANGE, COMMENT, DetailedAsk, Ending, KEY, MAX_INPUTS, MAX_REASON,
+    MAX_RECIPIENTS, OperatorAnswer, PAYMENT, RequestKind,
+};
 
 /// One member's published request, with its sizes and text bounded.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,12 +26,12 @@ pub struct Record {
     /// The member that made and published the request.
     pub asker: MemberId,
     /// What the asker wants.
-    pub matter: Matter,
+    pub kind: RequestKind,
     /// The first coins that a payment spends. Members of 0.2.0 name none.
     pub inputs: Vec<OutPoint>,
     /// Where the request stands.
     pub state: State,
-    /// Unix times, by the asker's clock.
+    /// When the request was made, in Unix time by the asker's clock.
     pub asked: u64,
     /// The deadline, in Unix time.
     pub expires: u64,
@@ -63,12 +63,16 @@ pub fn clean(reason: &mut String) {
 
 impl Record {
     /// Bounds another member's numbers and text.
-    fn of(Published { id, author, time, value: DetailedAsk { ask, mut details } }: Published<DetailedAsk>) -> Self {
-        let Ask { mut matter, asked, expires, is_stored, mut operators, mut ending } = ask;
+    fn of(published: Published<DetailedAsk>) -> Self {
+        let Published { id, author, time, value } = published;
+        let DetailedAsk { ask, mut details } = value;
+        let Ask { mut kind, asked, expires, is_stored, mut operators, mut ending } = ask;
+
         operators.truncate(2 * MAX_MEMBERS);
         details.inputs.truncate(MAX_INPUTS);
-        let (asked, expires) = (plausible(asked), plausible(expires));
-        if let Matter::Payment { recipients, fee, .. } = &mut matter {
+        let asked = plausible(asked);
+        let expires = plausible(expires);
+        if let RequestKind::Payment { recipients, fee, .. } = &mut kind {
             recipients.truncate(MAX_RECIPIENTS);
             let amounts = recipients.iter_mut().map(|(_, amount)| amount).chain(fee);
             amounts.for_each(|amount| *amount = Amount::MAX_MONEY.min(*amount));
@@ -76,12 +80,16 @@ impl Record {
         if let Some(Ending::Rejected(reason) | Ending::Refused(reason) | Ending::Failed(reason)) = &mut ending {
             clean(reason);
         }
-        let waiting = State::waiting(expires, details.is_released);
-        let state = ending.into_iter().map(Event::End).fold(waiting, State::after);
+
+        let mut state = State::waiting(expires, details.is_released);
+        if let Some(ending) = ending {
+            state = state.after(Event::End(ending));
+        }
+
         Self {
             id,
             asker: author,
-            matter,
+            kind,
             inputs: details.inputs,
             state,
             asked,
@@ -111,13 +119,14 @@ impl Record {
     pub fn by_clock(mut self, signer: &EpochSigner, now: u64) -> Self {
         // A request that reached this operator only after its deadline shows that the two clocks differ.
         let clocks_differ = || {
-            let question = signer.enforcer().approval(&self.id);
-            question.is_some_and(|(question, _)| question.asked >= self.expires && question.expires > now)
+            let question = signer.enforcer().stored_question(&self.id);
+            question.is_some_and(|question| question.asked >= self.expires && question.expires > now)
         };
         if self.state.is_waiting() && now >= self.expires && !clocks_differ() {
             self.state = self.state.after(rejection_event(signer, &self.id)).after(Event::Clock(now));
             self.changed = self.expires;
         }
+
         self.end_if_asker_has_left(signer);
         self
     }
@@ -125,7 +134,8 @@ impl Record {
     /// A member that has left can no longer publish the end of its own request.
     fn end_if_asker_has_left(&mut self, signer: &EpochSigner) {
         if self.state.is_waiting() && signer.index_of(&self.asker).is_none() {
-            let is_done = matches!(&self.matter, Matter::Reshare(_, next) if *next == signer.public().roster);
+            // A reshare that removes its own asker has succeeded if its roster is now in force.
+            let is_done = matches!(&self.kind, RequestKind::Reshare(_, next) if *next == signer.public().roster);
             let left = || Ending::Failed("the member that asked has left".to_owned());
             self.state.apply(rejection_event(signer, &self.id));
             self.state.apply(Event::End(if is_done { Ending::Done } else { left() }));
@@ -134,13 +144,13 @@ impl Record {
 
     /// The unsigned txid and the recipients of a payment.
     pub fn payment(&self) -> Option<(Txid, &[(ScriptBuf, Amount)])> {
-        let Matter::Payment { txid, recipients, .. } = &self.matter else { return None };
+        let RequestKind::Payment { txid, recipients, .. } = &self.kind else { return None };
         Some((*txid, recipients))
     }
 
     /// What the asker says that a payment pays. That of a long list has only its first rows.
     pub fn invoice(&self) -> Option<Invoice> {
-        let Matter::Payment { recipients, fee, .. } = &self.matter else { return None };
+        let RequestKind::Payment { recipients, fee, .. } = &self.kind else { return None };
         Some(Invoice::paid(recipients, *fee))
     }
 
@@ -168,9 +178,9 @@ pub fn payment_of(signer: &EpochSigner, id: &[u8; 32], asker: &MemberId) -> Opti
 }
 
 /// The latest request of each member that has waited under an idempotency key's digest. Suspended members are left out.
-pub fn under_key(signer: &EpochSigner, name: &[u8; 32]) -> Vec<Record> {
+pub fn under_key(signer: &EpochSigner, key_digest: &[u8; 32]) -> Vec<Record> {
     let suspended = signer.suspended();
-    let latest = read::<[u8; 32]>(signer, KEY, Some(name)).into_iter();
+    let latest = read::<[u8; 32]>(signer, KEY, Some(key_digest)).into_iter();
     let heeded = latest.filter(|entry| !suspended.contains(&entry.author));
     heeded.filter_map(|entry| payment_of(signer, &entry.value, &entry.author)).collect()
 }
@@ -215,9 +225,9 @@ pub fn rejection_event(signer: &EpochSigner, request: &[u8; 32]) -> Event {
 /// The ending of a request that its asker's own operator has rejected, or so many others that too few are left to sign.
 pub fn veto(asker: MemberId, signer: &EpochSigner, request: &[u8; 32]) -> Option<Ending> {
     let rejections = heeded_rejections(signer, request);
-    let is_final = rejections.iter().any(|answer| answer.member == asker)
-        || signer.members().len() < rejections.len() + usize::from(signer.threshold());
-    describe(&rejections).filter(|_| is_final).map(Ending::Rejected)
+    let is_rejected_by_asker = rejections.iter().any(|answer| answer.member == asker);
+    let are_too_few_left = signer.members().len() < rejections.len() + usize::from(signer.threshold());
+    if is_rejected_by_asker || are_too_few_left { describe(&rejections).map(Ending::Rejected) } else { None }
 }
 
 /// Who has rejected a request and why. `None` if nobody has.

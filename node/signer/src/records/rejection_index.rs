@@ -6,12 +6,12 @@ use std::collections::BTreeSet;
 use bitcoin::ScriptBuf;
 use tss_wallet::invoice::Invoice;
 
-use crate::policy::approvals::KEEP_SECONDS;
+use crate::policy::questions::KEEP_SECONDS;
 use crate::records::entries::read_since;
 use crate::records::record;
 use crate::schema::approval::OPEN_SECONDS_UNATTENDED;
 use crate::state::epoch::EpochSigner;
-use crate::wire::course::{Amounts, REJECTED, REJECTED_TO, RejectedRows};
+use crate::wire::request_facts::{Amounts, REJECTED, REJECTED_TO, RejectedRows};
 
 /// The time of the oldest rejection that still counts: until a day after its request would have expired.
 pub fn oldest_counted(now: u64) -> u64 {
@@ -37,6 +37,8 @@ pub fn recent(signer: &EpochSigner, wanted: &Invoice, now: u64) -> Vec<([u8; 32]
         let records = record::payments(signer, Some(&request)).into_iter();
         records.filter_map(move |record| Some((request, record.invoice()?)))
     };
+
+    // The index by recipients. Its entries have their scripts, unless 0.4.0 wrote them.
     let mut found = Vec::new();
     for (scripts_digest, entry) in read_since::<RejectedRows>(signer, REJECTED_TO, oldest_counted(now)) {
         let RejectedRows { amounts, scripts } = &entry.value;
@@ -48,6 +50,8 @@ pub fn recent(signer: &EpochSigner, wanted: &Invoice, now: u64) -> Vec<([u8; 32]
             found.extend(recorded(entry.id));
         }
     }
+
+    // The index of 0.3.0, which maps the digest of a whole invoice to a request id.
     let indexed = BTreeSet::from_iter(found.iter().map(|(request, _)| *request));
     let digest = LazyCell::new(|| wanted.digest());
     for (_, entry) in read_since::<[u8; 32]>(signer, REJECTED, oldest_counted(now)) {

@@ -11,22 +11,22 @@ use tss_wallet::MemberId;
 use tss_wallet::invoice::{Invoice, InvoiceHistory};
 
 use crate::node::Node;
-use crate::policy::approvals::KEEP_SECONDS;
+use crate::policy::questions::KEEP_SECONDS;
 use crate::records::entries::plausible;
 use crate::records::record::{self, GivenAnswer, Record};
 use crate::records::{handover, lineage, rejection_index};
-use crate::schema::approval::{Answer, Approval, Concern};
+use crate::schema::approval::{Answer, Concern, Question};
 use crate::state::epoch::EpochSigner;
 use crate::wire::approval::user_name;
 use crate::wire::consent::Consent;
-use crate::wire::course::HandedRejection;
 use crate::wire::refusal::peer_name;
+use crate::wire::request_facts::HandedRejection;
 
 /// How many earlier requests for the same payment a listing searches for rejections.
 const MAX_EARLIER: usize = 16;
 
-/// What a request asks to sign.
-pub enum Subject {
+/// The payment or message whose rejections are looked up.
+pub enum RejectionTarget {
     /// A transaction.
     Payment {
         /// Its unsigned txid.
@@ -34,14 +34,15 @@ pub enum Subject {
         /// What it pays.
         invoice: Invoice,
         /// The coins that it spends.
-        inputs: Vec<OutPoint> },
+        inputs: Vec<OutPoint>,
+    },
     /// A message with this text.
     Message(Option<String>),
 }
 
-impl Subject {
+impl RejectionTarget {
     /// What a stored question asks to sign.
-    pub fn of_question(question: &Approval) -> Self {
+    pub fn of_question(question: &Question) -> Self {
         if question.txid.is_none() {
             return Self::Message(Some(question.text.clone()));
         }
@@ -50,15 +51,15 @@ impl Subject {
     }
 
     /// Whether a question is for this very transaction or message.
-    fn is_asked_in(&self, question: &Approval) -> bool {
+    fn is_asked_in(&self, question: &Question) -> bool {
         match self {
             Self::Payment { txid, .. } => question.txid.is_some() && question.txid == *txid,
             Self::Message(text) => question.txid.is_none() && text.as_ref() == Some(&question.text),
         }
     }
 
-    /// Whether a question is for this subject, or for a transaction that pays the same and cannot confirm beside it.
-    fn is_version_of(&self, question: &Approval) -> bool {
+    /// Whether a question is for this target, or for a transaction that pays the same and cannot confirm beside it.
+    fn is_version_of(&self, question: &Question) -> bool {
         let Self::Payment { invoice, inputs, .. } = self else { return self.is_asked_in(question) };
         let conflicts =
             || question.version().is_some_and(|other| other.inputs.iter().any(|coin| inputs.contains(coin)));
@@ -86,21 +87,29 @@ impl Rejection {
 }
 
 /// This operator's rejection, by its row or by the replicated record. A restore brings back rows that are older than the record.
-pub fn own(me: MemberId, signer: &EpochSigner, request: &[u8; 32], now: u64) -> Option<String> {
+pub fn own(signer: &EpochSigner, request: &[u8; 32], now: u64) -> Option<String> {
     if let Consent::Rejected(reason) = signer.enforcer().consent(request, now) {
         return Some(reason);
     }
-    let published = record::answers(signer, request).into_iter().find(|answer| answer.member == me)?;
-    // A rejection that has expired leaves a question, so that the operator can take it back.
-    let is_superseded = |row: &Approval| matches!(row.answer, Some(Answer::Rejected(_))) || row.asked > published.time;
-    let row = signer.enforcer().approval(request);
-    if row.is_some_and(|(row, _)| is_superseded(&row)) { None } else { published.rejection }
+
+    let published = record::answers(signer, request).into_iter().find(|answer| answer.member == signer.member())?;
+    if let Some(question) = signer.enforcer().stored_question(request) {
+        // A stored rejection that still counted was returned above. An expired one leads to a new question instead of a
+        // refusal, so that the operator can take it back.
+        let has_expired = matches!(question.answer, Some(Answer::Rejected(_)));
+        let was_asked_again = question.asked > published.time;
+        if has_expired || was_asked_again {
+            return None;
+        }
+    }
+    published.rejection
 }
 
 /// Whether this operator's published rejection of a request still counts against repeats of its payment.
-pub fn is_indexed(me: MemberId, signer: &EpochSigner, request: &[u8; 32], now: u64) -> bool {
+pub fn is_indexed(signer: &EpochSigner, request: &[u8; 32], now: u64) -> bool {
     let oldest = rejection_index::oldest_counted(now);
-    published(signer, *request).any(|rejection| rejection.answer.member == me && rejection.answer.time >= oldest)
+    published(signer, *request)
+        .any(|rejection| rejection.answer.member == signer.member() && rejection.answer.time >= oldest)
 }
 
 /// Where a request that may have been rejected is recorded.
@@ -112,23 +121,30 @@ enum Source<'a> {
 }
 
 /// Every known rejection of a request, and of the recent requests that it repeats. The request's own come first.
-pub fn known(node: &dyn Node, signer: &EpochSigner, request: &[u8; 32], subject: &Subject) -> Vec<Rejection> {
+pub fn known(node: &dyn Node, signer: &EpochSigner, request: &[u8; 32], target: &RejectionTarget) -> Vec<Rejection> {
     let now = node.chain().now();
-    let mut all = of_request(signer.member(), signer, *request, now);
-    for (other, _) in signer.enforcer().recent_questions(now, |question| subject.is_asked_in(question)) {
-        all.extend(of_request(signer.member(), signer, other, now));
+    let mut all = of_request(signer, *request, now);
+
+    // The same transaction or message may have been asked for under another request id.
+    for (other, _) in signer.enforcer().recent_questions(now, |question| target.is_asked_in(question)) {
+        all.extend(of_request(signer, other, now));
     }
-    if let Subject::Payment { invoice, .. } = subject {
+
+    // Another transaction may pay the same recipient, in this wallet or in a relative.
+    if let RejectionTarget::Payment { invoice, .. } = target {
         let relatives = lineage::related_signers(node, signer);
         for entry in history(signer, &relatives, invoice, now).repeated() {
             match &entry.source {
-                Source::Held { wallet, request } => all.extend(of_request(signer.member(), wallet, *request, now)),
+                Source::Held { wallet, request } => all.extend(of_request(wallet, *request, now)),
                 Source::HandedOver { by, rejection } => all.push(handed_over(by, rejection)),
             }
         }
     }
+
     let mut seen = BTreeSet::new();
     all.retain(|rejection| seen.insert((rejection.request, rejection.answer.member)));
+
+    // A member that is excluded from this wallet must not hold it up through a relative.
     for rejection in &mut all {
         rejection.is_heeded &= !signer.excluded().contains(&rejection.answer.member);
     }
@@ -151,6 +167,7 @@ fn history<'a>(
             history.add(Source::Held { wallet, request }, &rejected);
         }
     }
+
     for (by, summary) in handover::received(signer, relatives, now) {
         for rejection in summary.rejections {
             let rejected = rejection_index::invoice_of(&rejection.rows.scripts, &rejection.rows.amounts);
@@ -171,14 +188,14 @@ fn handed_over(by: &MemberId, rejection: &HandedRejection) -> Rejection {
 }
 
 /// The published rejections of one request, followed by this operator's row. Answers to messages are not published.
-fn of_request(me: MemberId, signer: &EpochSigner, request: [u8; 32], now: u64) -> Vec<Rejection> {
+fn of_request(signer: &EpochSigner, request: [u8; 32], now: u64) -> Vec<Rejection> {
     let mut all = Vec::from_iter(published(signer, request));
-    if let Some((question, _)) = signer.enforcer().approval(&request)
+    if let Some(question) = signer.enforcer().stored_question(&request)
         && question.expires.saturating_add(KEEP_SECONDS) > now
         && let Some(Answer::Rejected(reason)) = question.answer
     {
         let user = question.users.answered;
-        let answer = GivenAnswer { member: me, user, time: question.asked, rejection: Some(reason) };
+        let answer = GivenAnswer { member: signer.member(), user, time: question.asked, rejection: Some(reason) };
         all.push(Rejection { request, answer, is_heeded: true });
     }
     all
@@ -194,15 +211,15 @@ fn published(signer: &EpochSigner, request: [u8; 32]) -> impl Iterator<Item = Re
 }
 
 /// This operator's approvals of a request and of the other versions of its transaction, unless their requests were withdrawn.
-pub(crate) struct Approvals {
+pub(crate) struct OwnApprovals {
     request: [u8; 32],
-    rows: Vec<([u8; 32], Approval)>,
+    rows: Vec<([u8; 32], Question)>,
 }
 
-impl Approvals {
+impl OwnApprovals {
     /// Finds them among the recent questions.
-    pub fn read(signer: &EpochSigner, request: &[u8; 32], subject: &Subject, now: u64) -> Self {
-        let is_approved = |row: &Approval| row.answer == Some(Answer::Approved) && subject.is_version_of(row);
+    pub fn read(signer: &EpochSigner, request: &[u8; 32], target: &RejectionTarget, now: u64) -> Self {
+        let is_approved = |row: &Question| row.answer == Some(Answer::Approved) && target.is_version_of(row);
         let mut rows = signer.enforcer().recent_questions(now, is_approved);
         rows.retain(|(id, row)| {
             let record = record::payment_of(signer, id, &row.coordinator);
@@ -212,7 +229,7 @@ impl Approvals {
     }
 
     /// The approval of the request itself.
-    pub fn of_request(&self) -> Option<&Approval> {
+    pub fn of_request(&self) -> Option<&Question> {
         self.rows.iter().find(|(id, _)| *id == self.request).map(|(_, row)| row)
     }
 
@@ -228,10 +245,11 @@ impl Approvals {
 
 /// The rejections that an approval of a question would overrule.
 pub fn to_overrule(node: &dyn Node, signer: &EpochSigner, request: &[u8; 32]) -> Vec<Concern> {
-    let Some((question, _)) = signer.enforcer().approval(request) else { return Vec::new() };
-    let subject = Subject::of_question(&question);
-    let approvals = Approvals::read(signer, request, &subject, node.chain().now());
-    let known = known(node, signer, request, &subject);
+    let Some(question) = signer.enforcer().stored_question(request) else { return Vec::new() };
+    let target = RejectionTarget::of_question(&question);
+    let approvals = OwnApprovals::read(signer, request, &target, node.chain().now());
+
+    let known = known(node, signer, request, &target);
     let heeded = known.iter().filter(|rejection| rejection.is_heeded).map(Rejection::concern);
     let open = heeded.filter(|concern| question.shows(concern) || !approvals.overrule(concern));
     let reported = question.concerns.iter().flatten().filter(|concern| matches!(concern, Concern::Rejected { .. }));
@@ -244,6 +262,7 @@ pub fn earlier(signer: &EpochSigner, before: &[Record], txid: Txid, invoice: &In
         record.payment().is_some_and(|(other, _)| other == txid)
             || record.invoice().is_some_and(|other| invoice.compare(&other).repeats())
     };
+
     let recent = before.iter().rev().filter(|record| record.expires.saturating_add(KEEP_SECONDS) > asked);
     let mut ids = Vec::from_iter(recent.filter(is_repeated).take(MAX_EARLIER).map(|record| record.id));
     ids.dedup();

@@ -12,7 +12,7 @@ use tss_wallet::invoice::{Invoice, Likeness};
 use crate::node::Node;
 use crate::records::entries::{Published, read};
 use crate::state::epoch::EpochSigner;
-use crate::wire::course::{VERSION, Version};
+use crate::wire::request_facts::{VERSION, Version};
 
 /// A version that blocks have ruled out for longer than any request stays open no longer links its coins.
 const FORGOTTEN_AFTER_BLOCKS: i64 = 288;
@@ -37,7 +37,8 @@ struct Sources<'a> {
 
 impl<'a> Sources<'a> {
     fn new(node: &'a dyn Node, signer: &'a EpochSigner, request: Option<&'a [u8; 32]>, version: &'a Version) -> Self {
-        let (mut approved, suspended) = (read(signer, VERSION, None), signer.suspended());
+        let mut approved = read(signer, VERSION, None);
+        let suspended = signer.suspended();
         approved.retain(|entry| Some(&entry.id) != request && !suspended.contains(&entry.author));
         Self { node, signer, request, recipients: &version.recipients, approved }
     }
@@ -48,18 +49,23 @@ impl<'a> Sources<'a> {
         let invoice = Invoice::paid(self.recipients, None);
         // A replacement may change amounts, so any common recipient counts.
         let overlaps = |other: Invoice| invoice.compare(&other).likeness != Likeness::Different;
-        // If such a version has confirmed, the ledger has it too.
+
+        // A confirmed spender of one of its coins rules such a version out. If that is the version itself, the ledger lists it too.
         let unsent = |inputs: &[OutPoint], is_loose, shares_recipient| {
-            let depth = -in_ledger(inputs).iter().map(|(_, depth)| *depth).fold(0, i64::max);
+            let deepest_spender = in_ledger(inputs).iter().map(|(_, depth)| *depth).fold(0, i64::max);
+            let depth = -deepest_spender;
             Known { inputs: inputs.to_vec(), is_loose, shares_recipient, depth }
         };
-        let mut found =
-            Vec::from_iter(in_ledger(&Vec::from_iter(coins.iter().copied())).into_iter().map(|(tx, depth)| Known {
+
+        let mut found = Vec::new();
+        for (tx, depth) in in_ledger(&Vec::from_iter(coins.iter().copied())) {
+            found.push(Known {
                 inputs: tx.input.iter().map(|input| input.previous_output).collect(),
                 is_loose: false,
                 shares_recipient: overlaps(Invoice::of_outputs(&tx.output, None, |_| false)),
                 depth,
-            }));
+            });
+        }
         for signed in self.signer.enforcer().signed_spends(coins, self.request) {
             found.push(unsent(&signed.inputs, signed.is_loose, signed.pays(self.recipients)));
         }
@@ -84,22 +90,29 @@ pub fn is_replacement(node: &dyn Node, signer: &EpochSigner, request: &[u8; 32],
     !Sources::new(node, signer, Some(request), version).spending(&coins).is_empty()
 }
 
+/// Follows shared coins from `version`, and tells whether any version that it reaches could confirm beside it.
 fn escapes_a_version(version: &Version, spending: impl Fn(&BTreeSet<OutPoint>) -> Vec<Known>) -> bool {
-    let own: BTreeSet<OutPoint> = version.inputs.iter().copied().collect();
-    let (mut seen, mut next) = (own.clone(), own.clone());
-    while !next.is_empty() {
-        for other in spending(&std::mem::take(&mut next)).iter().filter(|other| other.depth > -FORGOTTEN_AFTER_BLOCKS) {
-            let conflicts = !version.is_loose && !other.is_loose && other.inputs.iter().any(|coin| own.contains(coin));
-            // A cancellation must stop every version that has not confirmed.
-            let pays = if version.recipients.is_empty() {
-                other.depth == 0
-            } else {
-                other.shares_recipient && other.depth >= 0
-            };
-            if !conflicts && pays {
+    let own_coins: BTreeSet<OutPoint> = version.inputs.iter().copied().collect();
+    let is_cancellation = version.recipients.is_empty();
+
+    let mut seen = own_coins.clone();
+    let mut to_visit = own_coins.clone();
+    while !to_visit.is_empty() {
+        let spenders = spending(&std::mem::take(&mut to_visit));
+        for other in spenders.iter().filter(|other| other.depth > -FORGOTTEN_AFTER_BLOCKS) {
+            // Others can change a loose transaction, so a common coin then proves no conflict.
+            let are_fixed = !version.is_loose && !other.is_loose;
+            let conflicts = are_fixed && other.inputs.iter().any(|coin| own_coins.contains(coin));
+
+            // A cancellation must stop every version that has not confirmed. A payment must exclude each one that pays one of
+            // its recipients and is not ruled out.
+            let must_conflict =
+                if is_cancellation { other.depth == 0 } else { other.shares_recipient && other.depth >= 0 };
+            if must_conflict && !conflicts {
                 return true;
             }
-            next.extend(other.inputs.iter().filter(|coin| seen.insert(**coin)));
+
+            to_visit.extend(other.inputs.iter().filter(|coin| seen.insert(**coin)));
         }
     }
     false

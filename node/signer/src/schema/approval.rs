@@ -7,10 +7,10 @@ use tss_wallet::invoice::Invoice;
 use tss_wallet::policy::Denial;
 use tss_wallet::{MemberId, Roster};
 
-use crate::error::state::GuardError;
+use crate::error::state::EnforcerError;
 use crate::schema::rows::encode;
-use crate::wire::course::Version;
 use crate::wire::refusal::peer_name;
+use crate::wire::request_facts::Version;
 
 /// How long an approval request stays open. Less than bitcoin-cli's timeout of 900 s.
 pub const OPEN_SECONDS: u64 = 850;
@@ -116,10 +116,10 @@ impl Users {
     /// Adds users who have asked. Returns whether one was new.
     pub(crate) fn add_asking(&mut self, users: Vec<String>) -> bool {
         let new: Vec<String> = users.into_iter().filter(|user| !self.asked.contains(user)).collect();
-        let has_news = !new.is_empty();
+        let has_new_user = !new.is_empty();
         self.asked.extend(new);
         self.asked.drain(..self.asked.len().saturating_sub(MAX_ASKING_USERS));
-        has_news
+        has_new_user
     }
 }
 
@@ -135,7 +135,8 @@ pub enum Concern {
         /// The id of the rejected request.
         request: [u8; 32],
         /// Empty if it is unknown.
-        reason: String },
+        reason: String,
+    },
     /// The transaction could confirm beside another version of its payment.
     #[error("it does not conflict with every version of this payment, so the recipient may be paid twice")]
     PaysTwice,
@@ -150,7 +151,8 @@ pub enum Concern {
         /// The member whose operator rejected it.
         member: MemberId,
         /// That operator's reason.
-        reason: String },
+        reason: String,
+    },
     /// Writes were lost, so a stricter policy may have been lost too.
     #[error(
         "this member has lost recent changes, so its policy may be outdated; check it with getsigningpolicy, and confirm or \
@@ -192,19 +194,19 @@ pub struct Details {
     pub descriptor: Option<String>,
 }
 
-/// An approval request and, once given, its answer.
+/// A request as it is put to this member's operator and, once given, the answer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Approval {
+pub struct Question {
     /// The member that made the request.
     pub coordinator: MemberId,
     /// The unsigned txid, if the request is for a transaction.
     pub txid: Option<Txid>,
     /// The transaction without its signatures, in consensus encoding.
     pub transaction: Vec<u8>,
-    /// The text of the message to sign. `signer` is the script of the signing address.
+    /// The text of the message to sign, or the description of a change of shares.
     pub text: String,
     /// The script of the address that signs a message.
-    pub signer: Option<Vec<u8>>,
+    pub signing_address: Option<Vec<u8>>,
     /// The outputs that are not verified change.
     pub payments: Vec<Payment>,
     /// Verified change, in satoshis.
@@ -235,7 +237,7 @@ pub struct Approval {
     pub details: Details,
 }
 
-impl Approval {
+impl Question {
     /// Creates a request that opens at `now` and stays open for `open_seconds`, with only the requester and the rule
     /// filled in.
     pub fn new(coordinator: MemberId, rule: &str, now: u64, open_seconds: u64) -> Self {
@@ -244,7 +246,7 @@ impl Approval {
             txid: None,
             transaction: Vec::new(),
             text: String::new(),
-            signer: None,
+            signing_address: None,
             payments: Vec::new(),
             change_sat: 0,
             fee_sat: None,
@@ -258,6 +260,16 @@ impl Approval {
             concerns: None,
             details: Details::default(),
         }
+    }
+
+    /// Whether it is unanswered, and has not expired.
+    pub(crate) fn is_open(&self, now: u64) -> bool {
+        self.answer.is_none() && self.expires > now
+    }
+
+    /// Whether it is about a transaction or a message, and not about a change of shares.
+    pub(crate) fn is_for_signature(&self) -> bool {
+        self.txid.is_some() || self.signing_address.is_some()
     }
 
     /// Whether the operator was shown this concern.
@@ -289,6 +301,7 @@ impl Approval {
 
     /// The transaction as a version of its payment, if the request is for one.
     pub fn version(&self) -> Option<Version> {
+        // The transaction is stored as a PSBT if it has unusual sighash types.
         let (tx, is_loose) = match Psbt::deserialize(&self.transaction) {
             Ok(psbt) => (psbt.unsigned_tx, true),
             Err(_) => (deserialize(&self.transaction).ok()?, false),
@@ -298,7 +311,7 @@ impl Approval {
     }
 
     /// Encodes the row. Newer fields come last, where earlier releases ignore them.
-    pub fn to_row(&self) -> Result<Vec<u8>, GuardError> {
+    pub fn to_row(&self) -> Result<Vec<u8>, EnforcerError> {
         match &self.membership {
             Some(membership) => encode(&(self, membership)),
             None if self.details != Details::default() => {

@@ -50,8 +50,13 @@ impl OwnCounter {
 
     /// Whether a counter covers events that this member, with a share of `epoch`, has no record of.
     pub(crate) fn has_forgotten(&self, known: CounterValue, epoch: Epoch) -> bool {
+        let is_ahead = (known.epoch, known.count) > (epoch, self.count);
+
+        // A rolled-back member may have counted up to the same number again, but it did so in another run.
         let is_another_run = self.run_at(known.count).is_some_and(|run| run != known.run);
-        (known.epoch, known.count) > (epoch, self.count) || (known.epoch == epoch && is_another_run)
+        let has_forked = known.epoch == epoch && is_another_run;
+
+        is_ahead || has_forked
     }
 
     /// Whether this member, with a share of `epoch`, is disabled by a detected rollback.
@@ -61,14 +66,17 @@ impl OwnCounter {
 
     /// Processes this member's counter as reported by a peer. Returns true if it newly reveals a rollback.
     pub fn compare(&mut self, known: CounterValue, epoch: Epoch) -> bool {
-        if self.forced == Some(epoch) && known.epoch > epoch && Some(known.epoch) <= self.outlives {
+        // The operator has chosen to continue with this share despite the later epochs up to `outlives`.
+        let is_outlived = known.epoch > epoch && self.outlives.is_some_and(|last| known.epoch <= last);
+        if self.forced == Some(epoch) && is_outlived {
             return false;
         }
-        let was_shut = self.is_rolled_back(epoch);
+
+        let was_rolled_back = self.is_rolled_back(epoch);
         if self.has_forgotten(known, epoch) {
             self.behind = self.behind.max(Some(known));
         }
-        self.is_rolled_back(epoch) && !was_shut
+        self.is_rolled_back(epoch) && !was_rolled_back
     }
 
     /// Clears the state that a new epoch has made obsolete. Returns true if a rollback was cleared.
@@ -99,7 +107,8 @@ impl OwnCounter {
         if self.is_restored(epoch) {
             self.behind = self.behind.filter(|known| known.epoch <= epoch || known.epoch > outlives);
         }
-        (self.forced, self.outlives) = (Some(epoch), Some(outlives));
+        self.forced = Some(epoch);
+        self.outlives = Some(outlives);
     }
 }
 

@@ -13,7 +13,7 @@ use tss_wallet::wallet::WalletError;
 use tss_wallet::wallet::storage::StorageError;
 use tss_wallet::{Family, WalletDb};
 
-use crate::error::state::{GuardError, RECOVERY, StateError, UnreadableRow};
+use crate::error::state::{EnforcerError, RECOVERY, StateError, UnreadableRow};
 
 /// The message for a ledger that failed to load. The ledger knows neither its database's path nor how to recover.
 pub fn explain(db: &WalletDb, error: &WalletError) -> String {
@@ -68,8 +68,8 @@ pub fn or_warn<T>(db: &WalletDb, read: Result<T, impl fmt::Display>) -> Option<T
 }
 
 /// Encodes a value with postcard.
-pub fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, GuardError> {
-    postcard::to_allocvec(value).map_err(|_| GuardError::Encode)
+pub fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, EnforcerError> {
+    postcard::to_allocvec(value).map_err(|_| EnforcerError::Encode)
 }
 
 /// Encodes the value of a row of this database.

@@ -38,35 +38,39 @@ const MAX_DRAWN: usize = 1 << 16;
 
 /// The commitments received from one member.
 #[derive(Default)]
-struct Theirs {
-    known: VecDeque<(u64, Commitment)>,
-    /// Hashes of the available commitments, and of the used ones. The used hashes survive clearing, because a peer that
-    /// tricked this member into using a commitment twice could present that as this member's fault.
-    waiting: HashSet<u64>,
+struct PeerCommitments {
+    available: VecDeque<(u64, Commitment)>,
+    /// The hashes of `available`.
+    available_hashes: HashSet<u64>,
+    /// The hashes of the used commitments. They survive clearing, because a peer that tricked this member into using a
+    /// commitment twice could present that as this member's fault.
     drawn: HashSet<u64>,
-    in_order: VecDeque<u64>,
+    /// The same hashes, oldest first.
+    drawn_in_order: VecDeque<u64>,
 }
 
-impl Theirs {
+impl PeerCommitments {
     fn keep(&mut self, hash: u64, commitment: Commitment) {
-        if self.known.len() < MAX_KNOWN && self.waiting.insert(hash) {
-            self.known.push_back((hash, commitment));
+        if self.available.len() < MAX_KNOWN && self.available_hashes.insert(hash) {
+            self.available.push_back((hash, commitment));
         }
     }
 
     fn draw(&mut self, count: usize) -> Option<Vec<Commitment>> {
-        if self.known.len() < count {
+        if self.available.len() < count {
             return None;
         }
-        let drawn: Vec<(u64, Commitment)> = self.known.drain(..count).collect();
+
+        let drawn: Vec<(u64, Commitment)> = self.available.drain(..count).collect();
         for (hash, _) in &drawn {
-            self.waiting.remove(hash);
+            self.available_hashes.remove(hash);
             if self.drawn.insert(*hash) {
-                self.in_order.push_back(*hash);
+                self.drawn_in_order.push_back(*hash);
             }
         }
-        while self.in_order.len() > MAX_DRAWN
-            && let Some(oldest) = self.in_order.pop_front()
+
+        while self.drawn_in_order.len() > MAX_DRAWN
+            && let Some(oldest) = self.drawn_in_order.pop_front()
         {
             self.drawn.remove(&oldest);
         }
@@ -74,19 +78,19 @@ impl Theirs {
     }
 
     fn clear(&mut self) {
-        self.known.clear();
-        self.waiting.clear();
+        self.available.clear();
+        self.available_hashes.clear();
     }
 }
 
 /// This member's nonce pool and rate limit for one coordinator.
-struct Mine {
+struct OwnNonces {
     pool: NoncePool,
     rate: Bucket,
     expiry: Expiry,
 }
 
-impl Mine {
+impl OwnNonces {
     /// Issues the commitments that a request needs. Returns `None` beyond the rate limit.
     fn issue(&mut self, share: &KeyShare, count: u16, seed: &[u8; 32]) -> Option<Vec<Commitment>> {
         let count = usize::from(count).min(POOL_TARGET);
@@ -99,7 +103,7 @@ impl Mine {
     }
 }
 
-impl Default for Mine {
+impl Default for OwnNonces {
     fn default() -> Self {
         Self {
             pool: NoncePool::default(),
@@ -112,8 +116,8 @@ impl Default for Mine {
 /// This member's nonces and the other members' commitments.
 #[derive(Default)]
 pub struct Nonces {
-    mine: Mutex<BTreeMap<MemberId, Mine>>,
-    theirs: Mutex<BTreeMap<MemberId, Theirs>>,
+    mine: Mutex<BTreeMap<MemberId, OwnNonces>>,
+    theirs: Mutex<BTreeMap<MemberId, PeerCommitments>>,
     hasher: RandomState,
 }
 
@@ -138,7 +142,7 @@ pub struct NonceIssuer<'a> {
 impl NonceIssuer<'_> {
     /// `count` commitments, and more to top up the coordinator's `stock`. `None` beyond its rate limit.
     pub fn issue(&self, count: u16, stock: u16) -> Option<Vec<Commitment>> {
-        self.nonces.issue(self.coordinator, &self.share, (count, stock), &entropy::bytes())
+        self.nonces.issue(self.coordinator, &self.share, count, stock, &entropy::bytes())
     }
 
     /// `count` commitments whose nonces expire after `lifetime`. `None` beyond the coordinator's rate limit.
@@ -159,12 +163,14 @@ impl Nonces {
         &self,
         coordinator: MemberId,
         share: &KeyShare,
-        (count, stock): (u16, u16),
+        count: u16,
+        stock: u16,
         seed: &[u8; 32],
     ) -> Option<Vec<Commitment>> {
         let mut mine = self.mine.lock();
         let mine = mine.entry(coordinator).or_default();
         let mut offered = mine.issue(share, count, seed)?;
+
         let extra = missing(stock).saturating_sub(offered.len()).min(spare(&mine.pool));
         offered.extend(mine.pool.issue_ready(extra));
         Some(offered)
@@ -203,13 +209,16 @@ impl Nonces {
     /// as far as precomputed ones are available.
     pub fn next(&self, coordinator: &MemberId, used: usize, stock: u16) -> Vec<Commitment> {
         let mut mine = self.mine.lock();
-        let Some(Mine { pool, .. }) = mine.get_mut(coordinator) else { return Vec::new() };
-        pool.issue_ready(used.max(missing(stock).min(spare(pool))))
+        let Some(OwnNonces { pool, .. }) = mine.get_mut(coordinator) else { return Vec::new() };
+        let top_up = missing(stock).min(spare(pool));
+        pool.issue_ready(used.max(top_up))
     }
 
     /// Refills the reserve of precomputed nonces for a coordinator. Takes a few milliseconds.
     fn restock(&self, coordinator: &MemberId, share: &KeyShare, seed: &[u8; 32]) {
         let Some(wanted) = self.mine.lock().get(coordinator).map(|mine| mine.pool.wanted()) else { return };
+
+        // Without the lock, so that requests need not wait for this.
         let made = prepare(share, wanted, seed);
         if let Some(mine) = self.mine.lock().get_mut(coordinator) {
             mine.pool.restock(made);
@@ -221,12 +230,12 @@ impl Nonces {
         &self,
         coordinator: &MemberId,
         commitments: &[Commitment],
-        what: &[u8; 32],
+        nonce_use: &[u8; 32],
     ) -> Result<Vec<Nonce>, NonceError> {
         let mut mine = self.mine.lock();
         let mine = mine.get_mut(coordinator).ok_or(NonceError::Unknown)?;
         mine.erase_expired();
-        mine.pool.take(commitments, what)
+        mine.pool.take(commitments, nonce_use)
     }
 
     /// Counts the commitments issued to a coordinator and not yet used.
@@ -277,13 +286,15 @@ impl Nonces {
 
     /// Counts a member's remaining commitments.
     pub fn stock(&self, member: &MemberId) -> u16 {
-        let left = self.theirs.lock().get(member).map_or(0, |theirs| theirs.known.len());
+        let left = self.theirs.lock().get(member).map_or(0, |theirs| theirs.available.len());
         u16::try_from(left).unwrap_or(u16::MAX)
     }
 
     /// Discards the commitments received from a member.
     pub fn discard_commitments(&self, member: &MemberId) {
-        self.theirs.lock().get_mut(member).into_iter().for_each(Theirs::clear);
+        if let Some(theirs) = self.theirs.lock().get_mut(member) {
+            theirs.clear();
+        }
     }
 
     /// Discards both the commitments from and the nonces for a member that has disconnected or is distrusted.
@@ -296,7 +307,7 @@ impl Nonces {
 
     /// Discards all nonces and available commitments.
     pub fn clear(&self) {
-        self.theirs.lock().values_mut().for_each(Theirs::clear);
+        self.theirs.lock().values_mut().for_each(PeerCommitments::clear);
         self.mine.lock().values_mut().for_each(|mine| mine.pool.clear());
     }
 }
@@ -361,7 +372,7 @@ mod tests {
 
     #[test]
     fn as_many_as_the_limit_says_are_known_again_after_their_use() {
-        let (mut theirs, commitment) = (Theirs::default(), commitments(1)[0]);
+        let (mut theirs, commitment) = (PeerCommitments::default(), commitments(1)[0]);
         let mut uses = |hashes: std::ops::Range<u64>| {
             for hash in hashes {
                 theirs.keep(hash, commitment);

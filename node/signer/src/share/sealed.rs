@@ -18,7 +18,7 @@ use crate::share::nonces::{NonceIssuer, Nonces};
 const WAITING_IMPORT: &str = "waiting import v1";
 
 /// The in-memory state of the key share.
-struct Share {
+struct InMemory {
     /// The decrypted share; `None` while locked.
     pub open: Option<Arc<KeyShare>>,
     /// Whether the share is sealed with a passphrase.
@@ -33,6 +33,7 @@ fn fresh_key(passphrase: &[u8]) -> Result<SealKey, SealError> {
     SealKey::from_passphrase(passphrase, KdfParams::recommended(salt))
 }
 
+/// Turns the failure that a wrong passphrase causes into `Ok(false)`, and keeps every other error.
 fn wrong_passphrase(error: ShareStoreError) -> Result<bool, StateError> {
     match error {
         ShareStoreError::Seal(SealError::Refused) => Ok(false),
@@ -45,21 +46,21 @@ pub struct SealedShare {
     store: ShareStore,
     db: Arc<WalletDb>,
     /// The node's key file.
-    seal_key: PathBuf,
-    share: Mutex<Share>,
+    key_file: PathBuf,
+    share: Mutex<InMemory>,
     nonces: Nonces,
 }
 
 impl SealedShare {
     /// Opens the share with the node's key file. A share under a passphrase starts locked.
-    pub(crate) fn open(store: &ShareStore, db: &Arc<WalletDb>, seal_key: &Path) -> Result<Self, StateError> {
+    pub(crate) fn open(store: &ShareStore, db: &Arc<WalletDb>, key_file: &Path) -> Result<Self, StateError> {
         let encrypted = matches!(store.protection()?, Protection::Passphrase(_));
-        let open = if encrypted { None } else { Some(Arc::new(store.unlock(&SealKey::load(seal_key)?)?)) };
-        let share = Mutex::new(Share { open, encrypted, key: None });
+        let open = if encrypted { None } else { Some(Arc::new(store.unlock(&SealKey::load(key_file)?)?)) };
+        let share = Mutex::new(InMemory { open, encrypted, key: None });
         Ok(Self {
             store: store.clone(),
             db: Arc::clone(db),
-            seal_key: seal_key.to_owned(),
+            key_file: key_file.to_owned(),
             share,
             nonces: Nonces::default(),
         })
@@ -67,13 +68,14 @@ impl SealedShare {
 
     /// The secrets of the next epoch. If this share is locked, so is that one.
     pub(crate) fn renewed(&self, share: KeyShare) -> Self {
-        let held = self.held();
-        let open = (!held.encrypted || held.key.is_some()).then(|| Arc::new(share));
-        let share = Mutex::new(Share { open, encrypted: held.encrypted, key: held.key.clone() });
+        let memory = self.memory();
+        let is_locked = memory.encrypted && memory.key.is_none();
+        let open = if is_locked { None } else { Some(Arc::new(share)) };
+        let share = Mutex::new(InMemory { open, encrypted: memory.encrypted, key: memory.key.clone() });
         Self {
             store: self.store.clone(),
             db: Arc::clone(&self.db),
-            seal_key: self.seal_key.clone(),
+            key_file: self.key_file.clone(),
             share,
             nonces: Nonces::default(),
         }
@@ -86,45 +88,45 @@ impl SealedShare {
 
     /// Returns the key share, or `None` while it is locked.
     pub(crate) fn share(&self) -> Option<Arc<KeyShare>> {
-        self.held().open.clone()
+        self.memory().open.clone()
     }
 
-    fn held(&self) -> MutexGuard<'_, Share> {
+    fn memory(&self) -> MutexGuard<'_, InMemory> {
         self.share.lock()
     }
 
     /// Whether the share is sealed with a passphrase.
     pub fn is_encrypted(&self) -> bool {
-        self.held().encrypted
+        self.memory().encrypted
     }
 
     /// Drops the share from memory if it is sealed with a passphrase.
     pub fn lock(&self) {
-        let mut held = self.held();
-        if held.encrypted {
-            held.open = None;
-            held.key = None;
+        let mut memory = self.memory();
+        if memory.encrypted {
+            memory.open = None;
+            memory.key = None;
             self.nonces.clear();
         }
     }
 
     /// Seals the share with a passphrase instead of the node's key file, and locks it.
     pub fn encrypt(&self, passphrase: &[u8]) -> Result<(), StateError> {
-        let mut held = self.held();
-        self.store.reseal(&SealKey::load(&self.seal_key)?, &fresh_key(passphrase)?, nonce)?;
-        *held = Share { open: None, encrypted: true, key: None };
+        let mut memory = self.memory();
+        self.store.reseal(&SealKey::load(&self.key_file)?, &fresh_key(passphrase)?, seal_nonce)?;
+        *memory = InMemory { open: None, encrypted: true, key: None };
         self.nonces.clear();
         Ok(())
     }
 
     /// Unlocks the share. Returns false if the passphrase is wrong.
     pub fn unlock(&self, passphrase: &[u8]) -> Result<bool, StateError> {
-        let Some(key) = self.key_of(passphrase)? else { return Ok(false) };
+        let Some(key) = self.key_from_passphrase(passphrase)? else { return Ok(false) };
         match self.store.unlock(&key) {
             Ok(share) => {
-                let mut held = self.held();
-                held.open = Some(Arc::new(share));
-                held.key = Some(key);
+                let mut memory = self.memory();
+                memory.open = Some(Arc::new(share));
+                memory.key = Some(key);
                 Ok(true)
             }
             Err(error) => wrong_passphrase(error),
@@ -134,13 +136,15 @@ impl SealedShare {
     /// Reseals the share with a new passphrase, without locking or unlocking it. Returns false if the old passphrase is
     /// wrong.
     pub fn change_passphrase(&self, old: &[u8], new: &[u8]) -> Result<bool, StateError> {
-        let Some(key) = self.key_of(old)? else { return Ok(false) };
+        let Some(key) = self.key_from_passphrase(old)? else { return Ok(false) };
         let fresh = fresh_key(new)?;
-        match self.store.reseal(&key, &fresh, nonce) {
+        match self.store.reseal(&key, &fresh, seal_nonce) {
             Ok(()) => {
-                let mut held = self.held();
-                if held.open.is_some() {
-                    held.key = Some(fresh);
+                let mut memory = self.memory();
+
+                // A locked share must leave no key in memory.
+                if memory.open.is_some() {
+                    memory.key = Some(fresh);
                 }
                 Ok(true)
             }
@@ -150,8 +154,8 @@ impl SealedShare {
 
     /// Returns the current sealing key, or `None` while the share is locked.
     fn seal_key(&self) -> Result<Option<SealKey>, StateError> {
-        let held = self.held();
-        if held.encrypted { Ok(held.key.clone()) } else { Ok(Some(SealKey::load(&self.seal_key)?)) }
+        let memory = self.memory();
+        if memory.encrypted { Ok(memory.key.clone()) } else { Ok(Some(SealKey::load(&self.key_file)?)) }
     }
 
     /// The key for sealing the next epoch's share, or `None` while the share is locked.
@@ -161,7 +165,7 @@ impl SealedShare {
 
     /// The path of the node's key file.
     pub fn key_file(&self) -> &Path {
-        &self.seal_key
+        &self.key_file
     }
 
     /// A function that tells whether anything still holds the open share in memory. It does not keep the share there.
@@ -183,7 +187,7 @@ impl SealedShare {
         secret: &[u8],
     ) -> Result<Option<Vec<u8>>, StateError> {
         let context = &SealContext { wallet, member, kind: WAITING_IMPORT };
-        Ok(self.seal_key()?.map(|key| seal::seal(&key, context, secret, &nonce())).transpose()?)
+        Ok(self.seal_key()?.map(|key| seal::seal(&key, context, secret, &seal_nonce())).transpose()?)
     }
 
     /// Opens what [`Self::seal_import`] has made. Returns `None` if that needs the passphrase and the share is locked.
@@ -195,7 +199,7 @@ impl SealedShare {
     ) -> Result<Option<Zeroizing<Vec<u8>>>, StateError> {
         let context = &SealContext { wallet, member, kind: WAITING_IMPORT };
         let key = match seal::protection_of(sealed)? {
-            Protection::KeyFile => Some(SealKey::load(&self.seal_key)?),
+            Protection::KeyFile => Some(SealKey::load(&self.key_file)?),
             Protection::Passphrase(_) => self.seal_key()?,
         };
         Ok(key.map(|key| seal::open(&key, context, sealed)).transpose()?)
@@ -203,9 +207,9 @@ impl SealedShare {
 
     /// Checks that the current key file opens the share on disk. Always succeeds for a share sealed with a passphrase.
     pub fn check_key_file(&self) -> Result<(), StateError> {
-        let held = self.held();
-        if !held.encrypted {
-            self.store.unlock(&SealKey::load(&self.seal_key)?)?;
+        let memory = self.memory();
+        if !memory.encrypted {
+            self.store.unlock(&SealKey::load(&self.key_file)?)?;
         }
         Ok(())
     }
@@ -218,7 +222,7 @@ impl SealedShare {
         }
         // The identity is stored before a passphrase is set; setting the first passphrase reseals it.
         let Some(key) = self.seal_key()? else { return Ok(()) };
-        Ok(self.store.put_identity(seed, &key, &nonce())?)
+        Ok(self.store.put_identity(seed, &key, &seal_nonce())?)
     }
 
     /// Rewrites the wallet's files if they may still contain an erased share. Call periodically, to retry after a
@@ -235,14 +239,14 @@ impl SealedShare {
         // Scrub now so that a failure is logged now: once this member has left a wallet, no maintenance runs for it
         // until the next start.
         self.scrub();
-        let mut held = self.held();
-        held.open = None;
-        held.key = None;
+        let mut memory = self.memory();
+        memory.open = None;
+        memory.key = None;
         self.nonces.clear();
         Ok(())
     }
 
-    fn key_of(&self, passphrase: &[u8]) -> Result<Option<SealKey>, StateError> {
+    fn key_from_passphrase(&self, passphrase: &[u8]) -> Result<Option<SealKey>, StateError> {
         match self.store.protection()? {
             Protection::Passphrase(params) => Ok(Some(SealKey::from_passphrase(passphrase, params)?)),
             Protection::KeyFile => Ok(None),
@@ -250,6 +254,6 @@ impl SealedShare {
     }
 }
 
-fn nonce() -> [u8; 24] {
+fn seal_nonce() -> [u8; 24] {
     entropy::bytes()
 }

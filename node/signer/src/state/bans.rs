@@ -17,32 +17,33 @@ use crate::policy::enforcer::PolicyEnforcer;
 pub(crate) struct Bans {
     members: BTreeSet<MemberId>,
     /// For each member that was ever banned, the last epoch whose pairwise state failed a check.
-    spoilt: BTreeMap<MemberId, Epoch>,
+    last_failure: BTreeMap<MemberId, Epoch>,
 }
 
 impl Bans {
     /// Combines the bans in force with the epochs of those that were lifted.
     pub fn of(stored: BTreeMap<MemberId, Ban>, ended: BTreeMap<MemberId, Epoch>) -> Self {
-        let mut bans = Self { spoilt: ended, ..Self::default() };
+        let mut bans = Self { last_failure: ended, ..Self::default() };
         stored.into_values().for_each(|ban| bans.add(ban.member, ban.epoch));
         bans
     }
 
     fn add(&mut self, member: MemberId, epoch: Epoch) {
         self.members.insert(member);
-        let spoilt = self.spoilt.entry(member).or_insert(epoch);
-        *spoilt = epoch.max(*spoilt);
+        let last_failure = self.last_failure.entry(member).or_insert(epoch);
+        *last_failure = epoch.max(*last_failure);
     }
 
     fn holds(&self, member: &MemberId, epoch: Epoch) -> bool {
-        self.members.contains(member) || self.spoilt.get(member).is_some_and(|spoilt| epoch <= *spoilt)
+        self.members.contains(member)
+            || self.last_failure.get(member).is_some_and(|last_failure| epoch <= *last_failure)
     }
 }
 
 /// The pair bans of one wallet, and the locks of its pairs.
 pub struct PairBans {
     store: ShareStore,
-    guard: Arc<PolicyEnforcer>,
+    enforcer: Arc<PolicyEnforcer>,
     bans: Mutex<Bans>,
     /// The bans that are in force but that the disk did not take.
     unwritten: Mutex<BTreeMap<MemberId, Ban>>,
@@ -50,11 +51,11 @@ pub struct PairBans {
 }
 
 impl PairBans {
-    pub(crate) fn open(store: &ShareStore, guard: &Arc<PolicyEnforcer>) -> Result<Self, StateError> {
+    pub(crate) fn open(store: &ShareStore, enforcer: &Arc<PolicyEnforcer>) -> Result<Self, StateError> {
         let bans = Mutex::new(Bans::of(store.bans()?, store.ended_bans()?));
         Ok(Self {
             store: store.clone(),
-            guard: Arc::clone(guard),
+            enforcer: Arc::clone(enforcer),
             bans,
             unwritten: Mutex::default(),
             pairs: PairLocks::default(),
@@ -88,7 +89,9 @@ impl PairBans {
         let mut unwritten = self.unwritten.lock();
         while let Some(ban) = unwritten.first_entry() {
             self.store.ban(ban.get())?;
-            self.guard.write_counted(Batch::new())?;
+
+            // The signing counter covers the ban, so that a rollback cannot silently undo it.
+            self.enforcer.write_counted(Batch::new())?;
             ban.remove();
         }
         Ok(())
@@ -96,7 +99,7 @@ impl PairBans {
 
     /// Whether a check with `member` is known to have failed in `epoch` or later, even if the ban was lifted.
     pub fn knows_failure(&self, member: &MemberId, epoch: Epoch) -> bool {
-        self.bans.lock().spoilt.get(member).is_some_and(|spoilt| *spoilt >= epoch)
+        self.bans.lock().last_failure.get(member).is_some_and(|last_failure| *last_failure >= epoch)
     }
 
     /// Durably lifts a ban.
@@ -112,7 +115,7 @@ pub(crate) type PairLock = Arc<Mutex<()>>;
 
 /// One lock per peer, shared by all epochs of a wallet.
 #[derive(Default)]
-pub struct PairLocks(Mutex<BTreeMap<MemberId, PairLock>>);
+pub(crate) struct PairLocks(Mutex<BTreeMap<MemberId, PairLock>>);
 
 impl PairLocks {
     pub(crate) fn of(&self, member: MemberId) -> PairLock {

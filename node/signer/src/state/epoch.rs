@@ -28,7 +28,7 @@ use crate::wire::refusal::{Refusal, peer_name};
 
 /// One wallet of this member in one epoch. It dereferences to the state that all epochs of the wallet share.
 pub struct EpochSigner {
-    lasting: Arc<WalletSigner>,
+    wallet_signer: Arc<WalletSigner>,
     public: Arc<PublicKeys>,
     imported: Arc<ImportedKeys>,
     me: PartyIndex,
@@ -45,7 +45,7 @@ impl Deref for EpochSigner {
     type Target = WalletSigner;
 
     fn deref(&self) -> &WalletSigner {
-        &self.lasting
+        &self.wallet_signer
     }
 }
 
@@ -61,13 +61,13 @@ impl EpochSigner {
         name: &str,
         dir: &Path,
         db: &Arc<WalletDb>,
-        seal_key: &Path,
+        key_file: &Path,
         me: MemberId,
         open_replica: impl FnOnce(WalletId) -> Result<R, StateError>,
     ) -> Result<(Self, Arc<R>), StateError> {
         let damaged = |what| StateError::Damaged(dir.to_owned(), what);
         let store = ShareStore::new(Arc::clone(db), me);
-        let secret = SealedShare::open(&store, db, seal_key)?;
+        let secret = SealedShare::open(&store, db, key_file)?;
         let (public, imported) = match secret.share() {
             Some(share) => (Arc::clone(share.public()), Arc::clone(share.imported())),
             None => {
@@ -75,18 +75,21 @@ impl EpochSigner {
             }
         };
         let index = public.roster.index_of(&me).ok_or_else(|| damaged("its share is another member's"))?;
+
         let replica = Arc::new(open_replica(public.wallet)?);
-        let lasting = Arc::new(WalletSigner::open(name, dir, Arc::clone(db), store, me, replica.clone(), &public)?);
-        rosters::note_roster(lasting.db(), &public)?;
-        let unconfirmed = lasting.db().get(Family::Claims, RESTORED)?.is_some();
+        let wallet_signer =
+            Arc::new(WalletSigner::open(name, dir, Arc::clone(db), store, me, replica.clone(), &public)?);
+        rosters::note_roster(wallet_signer.db(), &public)?;
+
+        let unconfirmed = wallet_signer.db().get(Family::Claims, RESTORED)?.is_some();
         if unconfirmed {
-            lasting.freezes().begin_recovery();
+            wallet_signer.freezes().begin_recovery();
         }
-        Ok((Self::new(lasting, public, imported, index, secret, unconfirmed), replica))
+        Ok((Self::new(wallet_signer, public, imported, index, secret, unconfirmed), replica))
     }
 
     fn new(
-        lasting: Arc<WalletSigner>,
+        wallet_signer: Arc<WalletSigner>,
         public: Arc<PublicKeys>,
         imported: Arc<ImportedKeys>,
         me: PartyIndex,
@@ -94,7 +97,7 @@ impl EpochSigner {
         unconfirmed: bool,
     ) -> Self {
         Self {
-            lasting,
+            wallet_signer,
             public,
             imported,
             me,
@@ -108,7 +111,10 @@ impl EpochSigner {
 
     /// The state of the next epoch, whose share is already stored. It must take effect even if the disk has failed since.
     pub fn renewed(&self, CertifiedShare(share): CertifiedShare) -> Self {
-        let (public, imported, me) = (Arc::clone(share.public()), Arc::clone(share.imported()), share.me());
+        let public = Arc::clone(share.public());
+        let imported = Arc::clone(share.imported());
+        let me = share.me();
+
         // A share that the others have just dealt needs no confirmation.
         let recorded = self.confirm().and_then(|()| rosters::note_roster(self.db(), &public));
         let pruned = self.removals().update(|removals| removals.enter(&(&*public).into()));
@@ -116,7 +122,8 @@ impl EpochSigner {
             tracing::warn!(wallet = self.name(), %error, "the new epoch is in force, but its records are incomplete");
         }
         self.warn_of_departed(&public.roster);
-        let next = Self::new(Arc::clone(&self.lasting), public, imported, me, self.secret.renewed(share), false);
+
+        let next = Self::new(Arc::clone(&self.wallet_signer), public, imported, me, self.secret.renewed(share), false);
         Self { standby: self.standby.renewed(), ..next }
     }
 
@@ -204,8 +211,8 @@ impl EpochSigner {
         let state = self.enforcer().state();
         CounterValue {
             epoch: self.epoch(),
-            count: state.settled,
-            run: state.counter.run_at(state.settled).unwrap_or(0),
+            count: state.synced_count,
+            run: state.counter.run_at(state.synced_count).unwrap_or(0),
         }
     }
 
@@ -242,6 +249,8 @@ impl EpochSigner {
             self.standby.dismiss(&member, self.known_suspensions());
             return Ok(());
         }
+
+        // Commitments that were exchanged before the suspension must not be usable after it.
         if self.index_of(&member) == Some(self.me) {
             self.nonces().clear()
         } else {
@@ -271,6 +280,7 @@ impl EpochSigner {
         if let Some(member) = members.iter().find(|member| suspended.contains(member)) {
             return Err(Refusal::Suspended(peer_name(member)));
         }
+
         let refused = self.removals().for_share(&self.public).refused(members);
         refused.map_or(Ok(()), |member| Err(Refusal::NoMember(peer_name(&member))))
     }
@@ -278,7 +288,8 @@ impl EpochSigner {
     /// While `-standby` holds this share: the members that have yet to confirm its epoch and send their facts.
     pub fn standby_awaits(&self) -> Option<BTreeSet<MemberId>> {
         let confirmed = self.standby.confirmations()?;
-        Some(&(&self.other_holders() - &self.suspended()) - &confirmed)
+        let needed = &self.other_holders() - &self.suspended();
+        Some(&needed - &confirmed)
     }
 
     /// While `-standby` holds this share: the other members' suspensions that the operator has yet to answer.
@@ -308,8 +319,8 @@ impl EpochSigner {
     }
 
     /// Former members that can still sign, and the member whose record of an old roster shows it.
-    pub fn known_departed(&self, me: &MemberId) -> Result<Option<(Departed, MemberId)>, StateError> {
-        rosters::known_departed(self.db(), self.replica(), &self.public, me)
+    pub fn known_departed(&self) -> Result<Option<(Departed, MemberId)>, StateError> {
+        rosters::known_departed(self.db(), self.replica(), &self.public, &self.member())
     }
 
     /// Members of this epoch that this one does not sign ECDSA with.
@@ -343,12 +354,12 @@ impl EpochSigner {
     }
 
     /// Why this member refuses to take part in anything, if it does.
-    pub fn own_refusal(&self, me: &MemberId) -> Option<Refusal> {
+    pub fn own_refusal(&self) -> Option<Refusal> {
         // A partial signature needs a write, which would fail. An approval that is already stored needs none.
         if let Some(damage) = self.db().write_failure().filter(|failure| failure.is_damage()) {
             return Some(Refusal::Storage(damage.to_string()));
         }
-        if self.suspended().contains(me) {
+        if self.suspended().contains(&self.member()) {
             return Some(Refusal::Suspended("its own share".to_owned()));
         }
         self.check_confirmed().and_then(|()| self.check_up_to_date()).err()
@@ -361,9 +372,10 @@ impl EpochSigner {
 
     /// Whether the rollback check cannot finish, because the members that have answered know this one only from a later epoch.
     pub fn is_incomparable(&self) -> bool {
-        let (guard, needed) = (self.enforcer(), usize::from(self.threshold()).saturating_sub(1));
-        let has_answers = guard.state().counter_replies.len() >= needed;
-        has_answers && guard.comparisons() < needed && guard.outlives(self.epoch()).is_some()
+        let enforcer = self.enforcer();
+        let needed = usize::from(self.threshold()).saturating_sub(1);
+        let has_answers = enforcer.state().counter_replies.len() >= needed;
+        has_answers && enforcer.comparisons() < needed && enforcer.outlives(self.epoch()).is_some()
     }
 
     /// Refuses if this member has signed more than it has a record of, or is a standby that may have missed an epoch or a theft.
@@ -371,6 +383,7 @@ impl EpochSigner {
         if self.enforcer().awaits_operator(self.epoch()) {
             return Err(Refusal::NeedsOperator);
         }
+
         // Before the rollback, because a rolled-back member may still deal.
         if self.standby.is_held() {
             return Err(Refusal::NotCompared);

@@ -124,6 +124,8 @@ impl Freezes {
     /// Merges the record of another copy of this share, which this process had open.
     pub fn merge(&self, other: FreezeRecord) {
         other.ignored.into_iter().for_each(|(author, number)| self.ignore(author, number));
+
+        // The later freeze wins. Of two copies of one freeze, the lifted one is the later.
         let order = |obeyed: &ObeyedFreeze| (obeyed.freeze.number, obeyed.is_lifted);
         self.change(|record| {
             for (author, obeyed) in other.obeyed {
@@ -154,6 +156,7 @@ impl Freezes {
         if stored == record {
             return Ok(());
         }
+
         let mut batch = Batch::new();
         batch.put(Family::Claims, FREEZES, rows::encoded(&self.enforcer.db, record)?);
         if record.is_frozen() && !stored.is_frozen() {

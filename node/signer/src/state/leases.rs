@@ -38,14 +38,14 @@ type Account = BTreeMap<ChainId, LeasedRange>;
 
 /// Whose quota an account is charged to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Of {
+enum Quota {
     /// The leases that this member granted to the coordinator.
     Leases(MemberId),
     /// Leases that the peer only claimed exist, or implied by leaving a gap below its own.
     Reported(MemberId),
 }
 
-impl Of {
+impl Quota {
     fn key(&self) -> Vec<u8> {
         match self {
             Self::Leases(member) => [GRANTED_PREFIX, member.as_bytes().as_slice()].concat(),
@@ -80,7 +80,7 @@ pub enum Grant {
 #[derive(Default)]
 pub(crate) struct HighWaterMarks {
     ends: BTreeMap<ChainId, u32>,
-    held: BTreeMap<Of, Account>,
+    held: BTreeMap<Quota, Account>,
     rates: BTreeMap<MemberId, Bucket>,
 }
 
@@ -93,23 +93,24 @@ impl HighWaterMarks {
         };
         let ends = db.rows_with_prefix(Family::Claims, HIGH_WATER_MARK_PREFIX)?;
         let ends: Option<_> = ends.iter().map(|(key, value)| mark(key, value)).collect();
-        let mut held = Some(BTreeMap::new());
-        for (prefix, of) in [(GRANTED_PREFIX, Of::Leases as fn(MemberId) -> Of), (REPORTED_PREFIX, Of::Reported)] {
+
+        let mut accounts = Vec::new();
+        for (prefix, quota) in
+            [(GRANTED_PREFIX, Quota::Leases as fn(MemberId) -> Quota), (REPORTED_PREFIX, Quota::Reported)]
+        {
             let account = |(key, value): &(Vec<u8>, Vec<u8>)| {
                 let member = MemberId(<[u8; 32]>::try_from(key.strip_prefix(prefix)?).ok()?);
-                Some((of(member), postcard::from_bytes::<Account>(value).ok()?))
+                Some((quota(member), postcard::from_bytes::<Account>(value).ok()?))
             };
-            let rows: Option<Vec<_>> = db.rows_with_prefix(Family::Claims, prefix)?.iter().map(account).collect();
-            held = held.zip(rows).map(|(mut held, rows)| {
-                held.extend(rows);
-                held
-            });
+            accounts.extend(db.rows_with_prefix(Family::Claims, prefix)?.iter().map(account));
         }
+        let held: Option<_> = accounts.into_iter().collect();
+
         Ok(ends.zip(held).map(|(ends, held)| Self { ends, held, rates: BTreeMap::new() }))
     }
 
-    fn account(&self, of: Of) -> Account {
-        self.held.get(&of).cloned().unwrap_or_default()
+    fn account(&self, quota: Quota) -> Account {
+        self.held.get(&quota).cloned().unwrap_or_default()
     }
 
     /// Checks a coordinator's lease request and returns the change to write if it is granted.
@@ -120,17 +121,24 @@ impl HighWaterMarks {
         used: &UsedEnds,
         now: Instant,
     ) -> Result<Change, Grant> {
-        let (mut own, mut reported) = (self.account(Of::Leases(coordinator)), self.account(Of::Reported(coordinator)));
+        let mut own = self.account(Quota::Leases(coordinator));
+        let mut reported = self.account(Quota::Reported(coordinator));
         let mut change = Change::default();
         let mut has_gap = false;
+
         for range in ranges {
-            let (chain, mark) = (range.chain, end_of(&self.ends, &range.chain));
-            let (used_end, end) = (end_of(used, &chain), range.first.saturating_add(range.count));
+            let chain = range.chain;
+            let mark = end_of(&self.ends, &range.chain);
+            let used_end = end_of(used, &chain);
+            let end = range.first.saturating_add(range.count);
             let held = own.entry(chain).or_default();
+
             // A coordinator may request its own range again if too few other members confirmed it.
             if range.first < mark && !held.is_its_own(range.first, mark) {
                 return Err(Grant::Behind);
             }
+
+            // A gap claims that leases were granted without this member, so it is charged like a report.
             if range.first > mark {
                 reported.entry(chain).or_default().add(used_end, mark, range.first);
                 has_gap = true;
@@ -140,30 +148,36 @@ impl HighWaterMarks {
                 change.ends.push((chain, end));
             }
         }
-        for (account, most) in [(&own, MAX_UNUSED), (&reported, MAX_REPORTED)] {
-            if !change.ends.is_empty() && unused(account, used) > most {
-                return Err(Grant::No(Refusal::UnusedAddresses(most)));
+
+        // A request that raises no mark adds no address to watch, so it passes even a full quota.
+        for (account, limit) in [(&own, MAX_UNUSED), (&reported, MAX_REPORTED)] {
+            if !change.ends.is_empty() && unused(account, used) > limit {
+                return Err(Grant::No(Refusal::UnusedAddresses(limit)));
             }
         }
+
         let count = ranges.iter().map(|range| range.count).fold(0, u32::saturating_add);
         let rate = self.rates.entry(coordinator).or_insert_with(|| Bucket::of(AT_ONCE, PER_SECOND, now));
         if !rate.take_many(count, now) {
             return Err(Grant::No(Refusal::AddressRate(PER_SECOND)));
         }
-        change.held.push((Of::Leases(coordinator), own));
+
+        change.held.push((Quota::Leases(coordinator), own));
         if has_gap {
-            change.held.push((Of::Reported(coordinator), reported));
+            change.held.push((Quota::Reported(coordinator), reported));
         }
         Ok(change)
     }
 
     /// The change that adopts another member's high-water marks, as far as that member's quota allows.
-    fn follow(&self, teller: MemberId, others: &[(ChainId, u32)], used: &UsedEnds) -> Change {
-        let mut reported = self.account(Of::Reported(teller));
+    fn follow(&self, reporter: MemberId, others: &[(ChainId, u32)], used: &UsedEnds) -> Change {
+        let mut reported = self.account(Quota::Reported(reporter));
         let mut ends = self.ends.clone();
         let mut change = Change::default();
+
         for (chain, theirs) in others {
-            let (mine, used_end) = (end_of(&ends, chain), end_of(used, chain));
+            let mine = end_of(&ends, chain);
+            let used_end = end_of(used, chain);
             let room = MAX_REPORTED.saturating_sub(unused(&reported, used));
             let mark = (*theirs).min(mine.max(used_end).saturating_add(room));
             if mark > mine {
@@ -172,8 +186,9 @@ impl HighWaterMarks {
                 change.ends.push((*chain, mark));
             }
         }
+
         if !change.ends.is_empty() {
-            change.held.push((Of::Reported(teller), reported));
+            change.held.push((Quota::Reported(reporter), reported));
         }
         change
     }
@@ -188,7 +203,7 @@ impl HighWaterMarks {
 #[derive(Debug, Default)]
 struct Change {
     ends: Vec<(ChainId, u32)>,
-    held: Vec<(Of, Account)>,
+    held: Vec<(Quota, Account)>,
 }
 
 impl Change {
@@ -201,8 +216,8 @@ impl Change {
                 mark.to_be_bytes(),
             );
         }
-        for (of, account) in &self.held {
-            batch.put(Family::Claims, of.key(), postcard::to_allocvec(account)?);
+        for (quota, account) in &self.held {
+            batch.put(Family::Claims, quota.key(), postcard::to_allocvec(account)?);
         }
         Ok(batch)
     }
@@ -230,9 +245,9 @@ impl AddressLeases {
     /// How much of [`MAX_UNUSED`] each other coordinator has used.
     pub fn unpaid(&self) -> Result<BTreeMap<MemberId, u32>, StateError> {
         let used = self.used_ends()?;
-        let count = |(of, account): (&Of, &Account)| match of {
-            Of::Leases(member) => Some((*member, unused(account, &used))),
-            Of::Reported(_) => None,
+        let count = |(quota, account): (&Quota, &Account)| match quota {
+            Quota::Leases(member) => Some((*member, unused(account, &used))),
+            Quota::Reported(_) => None,
         };
         Ok(self.marks.lock().held.iter().filter_map(count).collect())
     }
@@ -275,10 +290,10 @@ impl AddressLeases {
 
     /// Adopts the high-water marks that another member reports, within that member's quota of unused addresses. Returns
     /// the indexes that are new to this member.
-    pub fn raise_marks(&self, teller: MemberId, others: &[(ChainId, u32)]) -> Result<Vec<LeaseRange>, StateError> {
+    pub fn raise_marks(&self, reporter: MemberId, others: &[(ChainId, u32)]) -> Result<Vec<LeaseRange>, StateError> {
         let used = self.used_ends()?;
         let mut marks = self.marks.lock();
-        let change = marks.follow(teller, others, &used);
+        let change = marks.follow(reporter, others, &used);
         let new = change.ends.iter().map(|(chain, end)| {
             let first = end_of(&marks.ends, chain);
             LeaseRange { chain: *chain, first, count: end.saturating_sub(first) }
@@ -292,13 +307,13 @@ impl AddressLeases {
     /// claims may have originated from that member's.
     pub(crate) fn forget_reports(&self) -> Result<(), StateError> {
         let mut marks = self.marks.lock();
-        let is_word = |of: &Of| matches!(of, Of::Reported(_));
+        let is_reported = |quota: &Quota| matches!(quota, Quota::Reported(_));
         let mut batch = Batch::new();
-        for of in marks.held.keys().filter(|of| is_word(of)) {
-            batch.delete(Family::Claims, of.key());
+        for quota in marks.held.keys().filter(|quota| is_reported(quota)) {
+            batch.delete(Family::Claims, quota.key());
         }
         self.db.write(&batch, Sync::Yes)?;
-        marks.held.retain(|of, _| !is_word(of));
+        marks.held.retain(|quota, _| !is_reported(quota));
         Ok(())
     }
 
@@ -405,8 +420,8 @@ mod tests {
         assert_eq!(table.ask(ONE, &[range(all[0], MAX_REPORTED + 1, 1)]), refused);
         assert_eq!(table.ask(ONE, &[range(all[0], 1_000, 1)]), Grant::Yes);
         let claimed: Vec<(ChainId, u32)> = all.iter().map(|chain| (*chain, u32::MAX)).collect();
-        for (teller, sum) in [(ONE, MAX_REPORTED + 1), (ONE, MAX_REPORTED + 1), (OTHER, 2 * MAX_REPORTED + 1)] {
-            let change = table.marks.follow(teller, &claimed, &table.used);
+        for (reporter, sum) in [(ONE, MAX_REPORTED + 1), (ONE, MAX_REPORTED + 1), (OTHER, 2 * MAX_REPORTED + 1)] {
+            let change = table.marks.follow(reporter, &claimed, &table.used);
             table.marks.apply(change);
             assert_eq!(table.marks.ends.values().sum::<u32>(), sum, "none takes the room of another");
         }

@@ -21,14 +21,14 @@ const PAYMENT: &str = "a payment";
 /// The most unfinished payments whose coins are kept for their retries.
 const MAX_OPEN_COINS: usize = 256;
 
-fn payment_key(name: &[u8; 32]) -> Vec<u8> {
-    [PAYMENT_PREFIX, name.as_slice()].concat()
+fn payment_key(key_digest: &[u8; 32]) -> Vec<u8> {
+    [PAYMENT_PREFIX, key_digest.as_slice()].concat()
 }
 
 /// The payments that this member has signed under an idempotency key.
 pub struct PaymentRecords {
     db: Arc<WalletDb>,
-    guard: Arc<PolicyEnforcer>,
+    enforcer: Arc<PolicyEnforcer>,
     /// Held from the check of a record until its update is written.
     payments: Mutex<()>,
     /// One coin of each recent record whose transaction may be missing from the ledger. `None` until it is first read.
@@ -36,25 +36,30 @@ pub struct PaymentRecords {
 }
 
 impl PaymentRecords {
-    pub(crate) fn new(db: &Arc<WalletDb>, guard: &Arc<PolicyEnforcer>) -> Self {
-        Self { db: Arc::clone(db), guard: Arc::clone(guard), payments: Mutex::default(), open_coins: Mutex::default() }
+    pub(crate) fn new(db: &Arc<WalletDb>, enforcer: &Arc<PolicyEnforcer>) -> Self {
+        Self {
+            db: Arc::clone(db),
+            enforcer: Arc::clone(enforcer),
+            payments: Mutex::default(),
+            open_coins: Mutex::default(),
+        }
     }
 
     /// The last transaction signed under an idempotency key, and the inputs that a retry must share with it.
-    pub fn payment(&self, name: &str) -> Result<Option<PaymentClaim>, StateError> {
-        self.payment_by_digest(&idempotency::digest(name))
+    pub fn payment(&self, idempotency_key: &str) -> Result<Option<PaymentClaim>, StateError> {
+        self.payment_by_digest(&idempotency::digest(idempotency_key))
     }
 
     /// Looks up a payment by the digest of its idempotency key, which is how members refer to it.
-    pub fn payment_by_digest(&self, name: &[u8; 32]) -> Result<Option<PaymentClaim>, StateError> {
-        let known: Option<PaymentRecord> = rows::get(&self.db, PAYMENT, &payment_key(name))?;
+    pub fn payment_by_digest(&self, key_digest: &[u8; 32]) -> Result<Option<PaymentClaim>, StateError> {
+        let known: Option<PaymentRecord> = rows::get(&self.db, PAYMENT, &payment_key(key_digest))?;
         Ok(known.map(|known| PaymentClaim { txid: known.txid, inputs: known.inputs }))
     }
 
     /// Every transaction signed under the key with this digest, the last one first. Any one of them may confirm.
-    pub fn attempts(&self, name: &[u8; 32]) -> Result<Vec<PaymentClaim>, StateError> {
-        let Some(last) = self.payment_by_digest(name)? else { return Ok(Vec::new()) };
-        let rows = self.db.rows_with_prefix(Family::Claims, &[EARLIER_ATTEMPT_PREFIX, name].concat())?;
+    pub fn attempts(&self, key_digest: &[u8; 32]) -> Result<Vec<PaymentClaim>, StateError> {
+        let Some(last) = self.payment_by_digest(key_digest)? else { return Ok(Vec::new()) };
+        let rows = self.db.rows_with_prefix(Family::Claims, &[EARLIER_ATTEMPT_PREFIX, key_digest].concat())?;
         let earlier = rows.iter().filter_map(|(key, _)| key.last_chunk().copied().map(Txid::from_byte_array));
 
         let txids = [last.txid].into_iter().chain(earlier.filter(|txid| *txid != last.txid));
@@ -80,12 +85,14 @@ impl PaymentRecords {
 
     /// Durably records that a transaction is about to be signed under an idempotency key. Returns false if another
     /// transaction was signed under the key and both could confirm.
-    pub fn remember_payment(&self, name: &str, txid: Txid, inputs: &[OutPoint]) -> Result<bool, StateError> {
+    pub fn remember_payment(&self, idempotency_key: &str, txid: Txid, inputs: &[OutPoint]) -> Result<bool, StateError> {
         let _one_at_a_time = self.payments.lock();
-        let key = payment_key(&idempotency::digest(name));
+        let key = payment_key(&idempotency::digest(idempotency_key));
         let mut batch = Batch::new();
+
+        // All transactions under one key must share a coin, so that at most one of them confirms.
         let mut common = inputs.to_vec();
-        if let Some(known) = self.payment(name)? {
+        if let Some(known) = self.payment(idempotency_key)? {
             if known.txid == txid {
                 return Ok(true);
             }
@@ -93,21 +100,25 @@ impl PaymentRecords {
             if common.is_empty() {
                 return Ok(false);
             }
-            let earlier = [EARLIER_ATTEMPT_PREFIX, &idempotency::digest(name), known.txid.as_byte_array()].concat();
+            let earlier =
+                [EARLIER_ATTEMPT_PREFIX, &idempotency::digest(idempotency_key), known.txid.as_byte_array()].concat();
             batch.put(Family::Claims, earlier, Vec::new());
         }
+
         let first_input = common.first().copied();
         if let Some(input) = first_input {
             // This write increments the signing counter, so each payment gets its own position.
-            let place = [PAYMENT_ORDER_PREFIX, &self.guard.synced_count().to_be_bytes()].concat();
+            let place = [PAYMENT_ORDER_PREFIX, &self.enforcer.synced_count().to_be_bytes()].concat();
             batch.put(
                 Family::Claims,
                 place,
-                rows::encoded(&self.db, &GossipedPayment { name: idempotency::digest(name), input })?,
+                rows::encoded(&self.db, &GossipedPayment { key_digest: idempotency::digest(idempotency_key), input })?,
             );
         }
+
         batch.put(Family::Claims, key, rows::encoded(&self.db, &PaymentRecord { txid, inputs: common })?);
-        self.guard.write_counted(batch)?;
+        self.enforcer.write_counted(batch)?;
+
         if let Some((coins, input)) = self.open_coins.lock().as_mut().zip(first_input) {
             coins.push_front(input);
             coins.truncate(MAX_OPEN_COINS);

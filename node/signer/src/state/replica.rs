@@ -11,13 +11,13 @@ use crate::wire::warnings::{MAX_REPORT_BYTES, Report};
 
 /// A member's copy of one wallet's replicated facts. Each fact was verified to be its author's, but its contents are only a claim.
 pub trait Replica: Send + std::marker::Sync + 'static {
-    /// The current versions of one subject, at most one by each author. The one that wins comes last.
+    /// Each author's latest fact on one subject, removals included. The one that wins comes first.
     fn versions(&self, topic: Topic, subject: &[u8]) -> Result<Vec<Fact>, FactError>;
-    /// Every author's facts whose subject has this prefix.
+    /// Each author's latest facts on the subjects with this prefix, removals included.
     fn with_prefix(&self, topic: Topic, subject_prefix: &[u8]) -> Result<Vec<Fact>, FactError>;
-    /// [`Self::with_prefix`], for prefixes that every request reads.
+    /// [`Self::with_prefix`] without the removals. It is kept in memory, for prefixes that every request reads.
     fn cached(&self, topic: Topic, subject_prefix: &'static [u8]) -> Result<Arc<[Fact]>, FactError>;
-    /// The members and former members that have published anything.
+    /// The members and former members of which this copy has a log.
     fn authors(&self) -> BTreeSet<MemberId>;
 }
 

@@ -58,7 +58,7 @@ impl Addresses {
 /// Whether one wallet is retired on this member.
 pub struct Retirement {
     db: Arc<WalletDb>,
-    guard: Arc<PolicyEnforcer>,
+    enforcer: Arc<PolicyEnforcer>,
     successor: Mutex<Option<Successor>>,
     /// Locked after `successor`. It is `None` while that is set.
     relearned: Mutex<Option<WalletId>>,
@@ -66,10 +66,16 @@ pub struct Retirement {
 }
 
 impl Retirement {
-    pub(crate) fn open(db: &Arc<WalletDb>, guard: &Arc<PolicyEnforcer>) -> Result<Self, StateError> {
+    pub(crate) fn open(db: &Arc<WalletDb>, enforcer: &Arc<PolicyEnforcer>) -> Result<Self, StateError> {
         let successor = Mutex::new(rows::get(db, "the wallet's successor", SUCCESSOR)?);
         let relearned = Mutex::new(rows::get(db, "the wallet's relearned successor", RELEARNED_SUCCESSOR)?);
-        Ok(Self { db: Arc::clone(db), guard: Arc::clone(guard), successor, relearned, addresses: Mutex::default() })
+        Ok(Self {
+            db: Arc::clone(db),
+            enforcer: Arc::clone(enforcer),
+            successor,
+            relearned,
+            addresses: Mutex::default(),
+        })
     }
 
     /// `None` unless the wallet is retired.
@@ -96,11 +102,15 @@ impl Retirement {
     /// Retires the wallet, or with `None` undoes that. Durable, audited and counted against rollback on return. Naming the same
     /// successor again does not restart the delay.
     pub fn set(&self, next: Option<Successor>, now: u64) -> Result<(), StateError> {
-        let (mut stored, mut batch) = (self.successor.lock(), Batch::new());
+        let mut stored = self.successor.lock();
+        let mut batch = Batch::new();
         let mut relearned = self.relearned.lock();
-        if relearned.is_none() && stored.as_ref().map(|old| old.wallet) == next.as_ref().map(|new| new.wallet) {
+
+        let is_same_successor = stored.as_ref().map(|old| old.wallet) == next.as_ref().map(|new| new.wallet);
+        if is_same_successor && relearned.is_none() {
             return Ok(());
         }
+
         batch.delete(Family::Claims, RELEARNED_SUCCESSOR);
         let (outcome, detail) = match &next {
             Some(new) => {
@@ -113,7 +123,8 @@ impl Retirement {
                 ("unretired", "the wallet has no successor".to_owned())
             }
         };
-        self.guard.write_audited(batch, now, outcome, detail)?;
+
+        self.enforcer.write_audited(batch, now, outcome, detail)?;
         *stored = next;
         *relearned = None;
         Ok(())

@@ -73,6 +73,7 @@ pub fn note_roster(db: &WalletDb, keys: &PublicKeys) -> Result<(), StateError> {
     if known.last().is_some_and(|(_, roster)| *roster == keys.roster) {
         return Ok(());
     }
+
     let roster = postcard::to_allocvec(&keys.roster).map_err(|_| damaged("a roster cannot be written"))?;
     let mut batch = Batch::new();
     batch.put(Family::Claims, [ROSTER_PREFIX, &keys.epoch.0.to_be_bytes()].concat(), roster);
@@ -94,6 +95,7 @@ pub(crate) fn known_departed(
     if let Some(departed) = departed(db, &now.roster)? {
         return Ok(Some((departed, *me)));
     }
+
     let mut published: Vec<_> = reports::<FormerRosters>(facts).into_iter().collect();
     published.sort_by_key(|(author, _)| author != me);
     Ok(published.into_iter().find_map(|(author, FormerRosters(rosters))| {
@@ -109,6 +111,7 @@ pub fn with_former(db: &WalletDb, now: &PublicKeys, mut published: FormerRosters
     if stored.last().is_none_or(|(epoch, roster)| *epoch < now.epoch && *roster != now.roster) {
         note_roster(db, now)?;
     }
+
     published.0.extend(stored.into_iter().filter(|(epoch, roster)| *epoch < now.epoch && *roster != now.roster));
     while published.0.len() > MAX_ROSTERS {
         published.0.pop_first();

@@ -59,15 +59,15 @@ impl Table {
 
 /// The suspensions of one wallet.
 pub struct Suspensions {
-    guard: Arc<PolicyEnforcer>,
+    enforcer: Arc<PolicyEnforcer>,
     table: Mutex<Table>,
 }
 
 impl Suspensions {
-    pub(crate) fn open(db: &WalletDb, dir: &Path, guard: &Arc<PolicyEnforcer>) -> Result<Self, StateError> {
+    pub(crate) fn open(db: &WalletDb, dir: &Path, enforcer: &Arc<PolicyEnforcer>) -> Result<Self, StateError> {
         let table =
             Table::open(db)?.ok_or_else(|| StateError::Damaged(dir.to_owned(), "a suspension cannot be read"))?;
-        Ok(Self { guard: Arc::clone(guard), table: Mutex::new(table) })
+        Ok(Self { enforcer: Arc::clone(enforcer), table: Mutex::new(table) })
     }
 
     /// Suspends a member for a reason, or with `None` resumes it. Durable on return.
@@ -79,7 +79,8 @@ impl Suspensions {
             Some(reason) => batch.put(Family::Claims, key, reason.as_bytes()),
             None => batch.delete(Family::Claims, key),
         };
-        self.guard.write_counted(batch)?;
+        self.enforcer.write_counted(batch)?;
+
         match reason {
             Some(reason) => table.own.insert(member, reason.to_owned()),
             None => table.own.remove(&member),
@@ -119,6 +120,7 @@ impl Suspensions {
     pub(crate) fn known(&self, facts: &dyn Replica, roster: &Roster, me: PartyIndex) -> Vec<Suspension> {
         let published = reports::<SuspensionList>(facts);
         let table = self.table.lock();
+
         let suspension = |by: &MemberId, member: &MemberId| {
             let reason = match (published.get(by), table.reported.get(by)) {
                 _ if roster.index_of(by) == Some(me) => Some(table.own.get(member)?.clone()),
@@ -126,10 +128,13 @@ impl Suspensions {
                 (Some(list), message) if message.is_none_or(|message| message.entries <= list.entries) => {
                     Some(list.members.get(member)?.clone())
                 }
-                (_, message) => message?.members.contains(member).then_some(None)?,
+                // A message gives no reason.
+                (_, Some(message)) if message.members.contains(member) => None,
+                _ => return None,
             };
             Some(Suspension { member: *member, by: *by, reason })
         };
+
         let pairs = roster.members().iter().flat_map(|member| roster.members().iter().map(move |by| (by, member)));
         pairs.filter_map(|(by, member)| suspension(by, member)).collect()
     }

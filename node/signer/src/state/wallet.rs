@@ -29,7 +29,7 @@ pub struct WalletSigner {
     keys: Keychains,
     db: Arc<WalletDb>,
     store: ShareStore,
-    guard: Arc<PolicyEnforcer>,
+    enforcer: Arc<PolicyEnforcer>,
     leases: AddressLeases,
     payments: PaymentRecords,
     suspensions: Suspensions,
@@ -58,25 +58,26 @@ impl WalletSigner {
         let fallback = db.fallback_of(public)?;
         let keys = Keychains::with_fallback(public.network, &accounts, fallback.as_ref().map(Fallback::terms))
             .map_err(|_| damaged("its accounts do not fit"))?;
+
         let leases = AddressLeases::open(&db, dir)?;
-        let guard = Arc::new(PolicyEnforcer::open(Arc::clone(&db), public.network)?);
+        let enforcer = Arc::new(PolicyEnforcer::open(Arc::clone(&db), public.network)?);
         Ok(Self {
             name: name.to_owned(),
             dir: dir.to_owned(),
             member,
             keys,
             leases,
-            payments: PaymentRecords::new(&db, &guard),
-            suspensions: Suspensions::open(&db, dir, &guard)?,
+            payments: PaymentRecords::new(&db, &enforcer),
+            suspensions: Suspensions::open(&db, dir, &enforcer)?,
             removals: RemovalStore::open(&db)?,
-            freezes: Freezes::open(&guard)?,
-            retirement: Retirement::open(&db, &guard)?,
-            pair_bans: PairBans::open(&store, &guard)?,
+            freezes: Freezes::open(&enforcer)?,
+            retirement: Retirement::open(&db, &enforcer)?,
+            pair_bans: PairBans::open(&store, &enforcer)?,
             replica,
             relayed: RelayedTransactions::default(),
             db,
             store,
-            guard,
+            enforcer,
         })
     }
 
@@ -157,7 +158,7 @@ impl WalletSigner {
 
     /// This member's policy enforcer: its policy, record of signed spends and audit log.
     pub fn enforcer(&self) -> &Arc<PolicyEnforcer> {
-        &self.guard
+        &self.enforcer
     }
 
     /// The members that this member's own operator has suspended.

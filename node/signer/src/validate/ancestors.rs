@@ -99,18 +99,22 @@ impl Search<'_> {
         })
     }
 
+    /// Adds an ancestor if it is valid, fully signed, within the limits, and has no rival in the mempool.
     fn verify(&mut self, txid: Txid) -> Option<()> {
         let tx = (self.find)(&txid).filter(|tx| tx.compute_txid() == txid)?;
+
         self.count += 1;
         self.bytes += tx.total_size();
         let has_rival = || tx.input.iter().any(|input| self.chain.mempool_spender(&input.previous_output).is_some());
         if self.count > MAX_ANCESTORS || self.bytes > MAX_ANCESTOR_BYTES || has_rival() {
             return None;
         }
+
         // Core checks a transaction's form, standardness and lock time before it looks for its inputs or at its fee.
         if matches!(self.chain.test_accept(&tx), Tested::Refused(reason) if !RejectCode::of(&reason).is_below_floor()) {
             return None;
         }
+
         let coins = Vec::from_iter(self.coins_of(&tx)?.into_iter().map(Some));
         // Without keys, this only runs Core's script interpreter.
         let job =
@@ -119,6 +123,7 @@ impl Search<'_> {
         if !checked.complete() || checked.tx.compute_txid() != txid {
             return None;
         }
+
         self.verified.0.insert(txid, tx);
         Some(())
     }

@@ -8,7 +8,7 @@ use tss_wallet::{MemberId, WalletId};
 use crate::env::Chain;
 use crate::state::epoch::EpochSigner;
 use crate::validate::ancestors::Coordinator;
-use crate::validate::request::{self, Findings, Own};
+use crate::validate::request::{self, Findings, WalletView};
 use crate::wire::approval::repeated_id;
 use crate::wire::refusal::Refusal;
 use crate::wire::subject::Subject;
@@ -31,7 +31,7 @@ impl Checked {
         idempotency_key: Option<&str>,
     ) -> Result<Self, Refusal> {
         let is_remote = coordinator != signer.member();
-        let own = Own {
+        let view = WalletView {
             wallet: signer.wallet(),
             keys: signer.keys(),
             imported: signer,
@@ -41,7 +41,7 @@ impl Checked {
             coordinator: is_remote.then_some(Coordinator { member: coordinator, signer }),
         };
 
-        let findings = request::check(own, subject, idempotency_key)?;
+        let findings = request::check(view, subject, idempotency_key)?;
         Ok(Self { wallet: signer.wallet(), member: signer.member(), findings: Arc::new(findings) })
     }
 

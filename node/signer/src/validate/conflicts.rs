@@ -10,7 +10,7 @@ use tss_wallet::wallet::spend::replacement::unsigned_txid;
 
 use crate::env::chain::Chain;
 use crate::policy::descriptors::Registered;
-use crate::validate::keys::Own;
+use crate::validate::keys::WalletView;
 use crate::wire::subject::OutputKey;
 
 /// The most outputs of conflicting transactions that one request makes this member search its change addresses for.
@@ -23,7 +23,10 @@ pub fn conflicts<'a>(
 ) -> impl Iterator<Item = (OutPoint, Transaction)> + 'a {
     let mut seen = HashSet::new();
     coins.iter().filter_map(move |coin| {
-        let conflict = if seen.contains(coin) { None } else { chain.mempool_spender(coin) }?;
+        if seen.contains(coin) {
+            return None;
+        }
+        let conflict = chain.mempool_spender(coin)?;
         seen.extend(conflict.input.iter().map(|input| input.previous_output));
         Some((*coin, conflict))
     })
@@ -40,7 +43,7 @@ fn other_outputs<'a>(tx: &'a Transaction, spend: &Spend) -> Option<Vec<(u32, &'a
 
 /// The scripts of a transaction's verified `change`, and those of the change of the transactions that it replaces.
 pub(super) fn change_scripts(
-    own: Own<'_>,
+    view: WalletView<'_>,
     tx: &Transaction,
     change: &[OutputKey],
     spend: &Spend,
@@ -48,16 +51,19 @@ pub(super) fn change_scripts(
 ) -> HashSet<ScriptBuf> {
     let outputs = change.iter().filter_map(|claim| tx.output.get(claim.output as usize));
     let mut scripts: HashSet<ScriptBuf> = outputs.map(|output| output.script_pubkey.clone()).collect();
+
     let is_registered = |script: &Script| paying.is_some_and(|descriptor| descriptor.is_change(script));
     scripts
         .extend(tx.output.iter().map(|output| &output.script_pubkey).filter(|script| is_registered(script)).cloned());
-    let others = conflicts(own.chain, &spend.inputs).flat_map(|(_, conflict)| {
+
+    // The request makes no claim about a replaced transaction's change, so this member searches for it.
+    let others = conflicts(view.chain, &spend.inputs).flat_map(|(_, conflict)| {
         Vec::from_iter(other_outputs(&conflict, spend).into_iter().flatten().map(|(_, script)| script.to_owned()))
     });
     let unknown = others.filter(|script| !scripts.contains(script)).take(MAX_CHANGE_SEARCHES);
     // One output that is not change already makes the request more than a fee bump.
     let found: Vec<ScriptBuf> =
-        unknown.take_while(|script| is_registered(script) || own.is_recent_change(script)).collect();
+        unknown.take_while(|script| is_registered(script) || view.is_recent_change(script)).collect();
     scripts.extend(found);
     scripts
 }
@@ -67,16 +73,20 @@ pub(super) fn change_scripts(
 /// conflicting input counts.
 pub(crate) fn redirected(chain: &dyn Chain, spend: &Spend, change: &HashSet<ScriptBuf>) -> Option<OutPoint> {
     let is_bumped = |conflict: &Transaction| {
-        let (txid, is_same) = (conflict.compute_txid(), unsigned_txid(conflict) == spend.txid);
+        let txid = conflict.compute_txid();
+        let is_same = unsigned_txid(conflict) == spend.txid;
         let is_unspent_change = |(number, script): (u32, &Script)| {
             change.contains(script) && chain.mempool_spender(&OutPoint::new(txid, number)).is_none()
         };
         is_same || other_outputs(conflict, spend).is_some_and(|others| others.into_iter().all(is_unspent_change))
     };
-    // One payment cannot stand in for those of two transactions.
-    let is_merged = |position: usize| position > 0 && !spend.recipients.is_empty();
-    conflicts(chain, &spend.inputs)
-        .enumerate()
-        .find(|(position, (_, conflict))| spend.is_loose || is_merged(*position) || !is_bumped(conflict))
-        .map(|(_, (coin, _))| coin)
+
+    for (position, (coin, conflict)) in conflicts(chain, &spend.inputs).enumerate() {
+        // One payment cannot stand in for those of two transactions.
+        let is_merged = position > 0 && !spend.recipients.is_empty();
+        if spend.is_loose || is_merged || !is_bumped(&conflict) {
+            return Some(coin);
+        }
+    }
+    None
 }

@@ -39,9 +39,20 @@ fn pairs(psbt: &[u8]) -> usize {
         *rest = rest.get(usize::try_from(length).ok()?..)?;
         Some(length)
     };
+
     let mut rest = psbt.get(PSBT_MAGIC_BYTES..).unwrap_or_default();
-    // The separator between maps is an empty key with no value.
-    std::iter::from_fn(|| if skip(&mut rest)? == 0 { Some(0) } else { skip(&mut rest).map(|_| 1) }).sum()
+    let mut count = 0;
+    while let Some(key_length) = skip(&mut rest) {
+        // The separator between maps is an empty key with no value.
+        if key_length == 0 {
+            continue;
+        }
+        if skip(&mut rest).is_none() {
+            break;
+        }
+        count += 1;
+    }
+    count
 }
 
 #[cfg(test)]

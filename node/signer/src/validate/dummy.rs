@@ -77,6 +77,7 @@ pub(super) struct Dummy {
 /// Puts placeholder signatures into the inputs to be signed.
 pub(super) fn sign(psbt: &Psbt, prevouts: &[Prevout], signings: &[Signing<'_>]) -> Dummy {
     let mut tx = psbt.unsigned_tx.clone();
+
     // An input with a taproot leaf among its signatures may be spent by that leaf, which can be the smaller way.
     let mut of_input: BTreeMap<usize, &Signing<'_>> = BTreeMap::new();
     for signing in signings {
@@ -85,6 +86,7 @@ pub(super) fn sign(psbt: &Psbt, prevouts: &[Prevout], signings: &[Signing<'_>]) 
             *known = signing;
         }
     }
+
     for (index, signing) in &of_input {
         match (Slot::of(signing), signing.lock, tx.input.get_mut(*index)) {
             (Some(slot), Lock::SingleKey(SingleKey::TaprootKey), _) => slot.put(&mut tx, vec![1; 64]),
@@ -94,6 +96,8 @@ pub(super) fn sign(psbt: &Psbt, prevouts: &[Prevout], signings: &[Signing<'_>]) 
         }
     }
     let least_vsize = tx.vsize();
+
+    // The rest serves only the mempool test, and does not count towards the size.
     for (index, ((input, described), prevout)) in tx.input.iter_mut().zip(&psbt.inputs).zip(prevouts).enumerate() {
         match of_input.get(&index).map(|signing| signing.lock) {
             // Without a signature the transaction could be below the mempool's minimum size.

@@ -39,7 +39,7 @@ impl ImportedKeySet for EpochSigner {
 
 /// This member's local view of a wallet.
 #[derive(Clone, Copy)]
-pub struct Own<'a> {
+pub struct WalletView<'a> {
     /// The wallet's ID, to which request ids are bound.
     pub wallet: WalletId,
     /// The generated keys.
@@ -67,10 +67,10 @@ pub(super) struct WalletKey {
 pub(super) struct Outputs {
     pub recipients: Vec<(ScriptBuf, Amount)>,
     pub change: Amount,
-    pub reach: Vec<(ChainId, u32)>,
+    pub unleased_change: Vec<(ChainId, u32)>,
 }
 
-impl Own<'_> {
+impl WalletView<'_> {
     /// Derives the key that a request names for an input.
     pub(super) fn key(&self, key: KeyRef, input: u32) -> Result<WalletKey, Refusal> {
         let derived = match key {
@@ -100,6 +100,7 @@ impl Own<'_> {
             _ if script.is_p2tr() => AddressType::Bech32m,
             _ => return false,
         };
+
         let chain = ChainId::new(address_type, Branch::Change);
         let recent = (0..self.mark(chain)).rev().take(RECENT_ADDRESSES);
         recent.filter_map(|index| self.keys.derive_cached(KeyId { chain, index })).any(|key| key.script == *script)
@@ -108,7 +109,7 @@ impl Own<'_> {
     /// The registered descriptor to which every input belongs. The inputs that a request names are not enough: an approval is bound
     /// to the transaction, and could be used again for the quorum's own coins in it.
     pub(super) fn paying_descriptor(&self, prevouts: &[Prevout]) -> Option<Arc<Registered>> {
-        let spent = prevouts.iter().map(|prevout| prevout.output.as_ref().filter(|_| prevout.certain));
+        let spent = prevouts.iter().map(|prevout| prevout.output.as_ref().filter(|_| prevout.is_certain));
         let spent: Vec<_> = spent.collect::<Option<_>>()?;
         let mut registered = self.enforcer?.registered(self.chain.scripts().as_ref()).into_iter();
         registered.find(|descriptor| spent.iter().all(|coin| descriptor.contains(&coin.script_pubkey)))
@@ -131,31 +132,41 @@ impl Own<'_> {
         paying: Option<&Registered>,
     ) -> Result<Outputs, Refusal> {
         let mut proven = HashSet::new();
-        let (mut sum, mut reach) = (Amount::ZERO, Vec::new());
-        for claim in change.iter().filter(|_| paying.is_none()) {
+        let mut sum = Amount::ZERO;
+        let mut unleased_change = Vec::new();
+
+        let claims = if paying.is_some() { &[] } else { change };
+        for claim in claims {
             let refused = || Refusal::NotChange(claim.output);
             let output = tx.output.get(claim.output as usize).ok_or_else(refused)?;
+
+            // Change at an index that no wallet watches would be as good as lost.
             let mark = self.mark(claim.key.chain);
             let in_window = claim.key.index < mark.saturating_add(LEASE_WINDOW);
             if claim.key.chain.branch != Branch::Change || !in_window {
                 return Err(refused());
             }
+
+            // An output that is claimed twice would be counted twice.
             let key = self.keys.derive(claim.key).ok_or_else(refused)?;
             if key.script != output.script_pubkey || !proven.insert(claim.output) {
                 return Err(refused());
             }
+
             sum = sum.checked_add(output.value).ok_or_else(refused)?;
             if claim.key.index >= mark {
-                reach.push((claim.key.chain, claim.key.index + 1));
+                unleased_change.push((claim.key.chain, claim.key.index + 1));
             }
         }
+
         for (output, number) in tx.output.iter().zip(0_u32..) {
             if paying.is_some_and(|descriptor| descriptor.is_change(&output.script_pubkey)) && proven.insert(number) {
                 sum = sum.checked_add(output.value).ok_or(Refusal::NotChange(number))?;
             }
         }
+
         let paid = tx.output.iter().zip(0_u32..).filter(|(_, number)| !proven.contains(number));
         let recipients = paid.map(|(output, _)| (output.script_pubkey.clone(), output.value)).collect();
-        Ok(Outputs { recipients, change: sum, reach })
+        Ok(Outputs { recipients, change: sum, unleased_change })
     }
 }

@@ -6,7 +6,7 @@ use bitcoin::absolute::LockTime;
 use bitcoin::{OutPoint, Transaction, Txid};
 use tss_wallet::policy::Denial;
 
-use crate::env::chain::{PoolMark, Tested};
+use crate::env::chain::{MempoolState, Tested};
 use crate::env::{Chain, sleep};
 use crate::error::reject_code::{MISSING_INPUTS, RejectCode};
 use crate::timeouts::PARENT_POLL;
@@ -36,17 +36,19 @@ pub async fn test_with_parents(chain: &dyn Chain, transaction: &Transaction) -> 
 /// Checks that Bitcoin Core's rules would admit the transaction to the local mempool, ignoring its signatures. Returns
 /// the mempool state for which the answer holds. A spend of a timelocked script may be signed ahead of its time, so it is
 /// tested as if that time had come.
-pub async fn acceptable(chain: &dyn Chain, checked: &Findings) -> Result<Option<PoolMark>, Refusal> {
+pub async fn acceptable(chain: &dyn Chain, checked: &Findings) -> Result<Option<MempoolState>, Refusal> {
     // Read before the test, so that a mempool change during the test invalidates the result.
-    let mark = chain.pool_mark();
-    let Some(dummy) = &checked.dummy else { return Ok(mark) };
+    let state = chain.mempool_state();
+    let Some(dummy) = &checked.dummy else { return Ok(state) };
+
     let mut tested = test_request(chain, checked, dummy).await;
     let is_premature = matches!(&tested, Tested::Refused(reason) if RejectCode::of(reason).is_time_locked());
     if is_premature && checked.has_timelock {
         tested = test_request(chain, checked, &without_lock_times(dummy)).await;
     }
+
     match tested {
-        Tested::Accepted | Tested::ScriptsFail => Ok(mark),
+        Tested::Accepted | Tested::ScriptsFail => Ok(state),
         Tested::MissingInputs => Err(Refusal::Mempool(MISSING_INPUTS.to_owned())),
         Tested::Refused(reason) => Err(Refusal::Mempool(reason)),
     }
@@ -56,19 +58,25 @@ pub async fn acceptable(chain: &dyn Chain, checked: &Findings) -> Result<Option<
 /// must pay its `-minrelaytxfee`.
 async fn test_request(chain: &dyn Chain, checked: &Findings, transaction: &Transaction) -> Tested {
     let fee_and_size = checked.spend.as_ref().and_then(|spend| spend.fee.zip(spend.vsize));
-    if fee_and_size.is_none_or(|(fee, vsize)| fee.to_sat() < (vsize * DEFAULT_RELAY_SAT_PER_KVB).div_ceil(1_000)) {
+    let pays_default_relay_fee =
+        fee_and_size.is_some_and(|(fee, vsize)| fee.to_sat() >= (vsize * DEFAULT_RELAY_SAT_PER_KVB).div_ceil(1_000));
+    if !pays_default_relay_fee {
         return test_with_parents(chain, transaction).await;
     }
+
+    // `ScriptsFail` stands for success here: it is the best result that placeholder signatures can get.
     let is_funded = || checked.ancestors.as_ref().is_some_and(|ancestors| ancestors.still_fund(chain, transaction));
     let tested = match chain.test_accept(transaction) {
         Tested::MissingInputs if is_funded() => Tested::ScriptsFail,
         Tested::MissingInputs => test_with_parents(chain, transaction).await,
         tested => tested,
     };
+
     let Tested::Refused(reason) = &tested else { return tested };
+    let is_from_another_member = checked.ancestors.is_some();
     match RejectCode::of(reason) {
         RejectCode::BelowMempoolFee => Tested::ScriptsFail,
-        RejectCode::BelowRelayFee if checked.ancestors.is_some() => Tested::ScriptsFail,
+        RejectCode::BelowRelayFee if is_from_another_member => Tested::ScriptsFail,
         _ => tested,
     }
 }
@@ -127,8 +135,12 @@ pub fn unconfirmed_ancestors(mempool: Lookup<'_>, coins: &[OutPoint]) -> Vec<Tra
         tx.input.iter().for_each(|input| visit(mempool, input.previous_output.txid, seen, found));
         found.push(tx);
     }
-    let (mut seen, mut found, mut bytes) = (HashSet::new(), Vec::new(), 0);
+
+    let mut seen = HashSet::new();
+    let mut found = Vec::new();
+    let mut bytes = 0;
     coins.iter().for_each(|coin| visit(mempool, coin.txid, &mut seen, &mut found));
+
     found.retain(|tx| {
         bytes += tx.total_size();
         bytes <= MAX_ANCESTOR_BYTES

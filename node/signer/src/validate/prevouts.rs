@@ -13,9 +13,9 @@ pub(super) struct Prevout {
     pub outpoint: OutPoint,
     pub output: Option<TxOut>,
     /// Whether the output is in this node's chain or mempool, or in a verified ancestor.
-    pub own: bool,
+    pub is_local: bool,
     /// Whether the amount is certain: known locally, or proven by the full parent transaction.
-    pub certain: bool,
+    pub is_certain: bool,
 }
 
 /// For another member's request, also returns the ancestors that this node's mempool lacks.
@@ -26,10 +26,15 @@ pub(super) fn prevouts(
 ) -> Result<(Vec<Prevout>, Option<Ancestors>), Refusal> {
     let tx = &psbt.unsigned_tx;
     let known = Vec::from_iter(tx.input.iter().map(|input| chain.output(&input.previous_output)));
+
     let ancestors = coordinator.map(|coordinator| {
         let find = |txid: &_| coordinator.transaction(txid);
-        known.contains(&None).then(|| Ancestors::of(chain, tx, &find)).flatten().unwrap_or_default()
+        if !known.contains(&None) {
+            return Ancestors::default();
+        }
+        Ancestors::of(chain, tx, &find).unwrap_or_default()
     });
+
     let prevouts = known.into_iter().zip(&tx.input).enumerate().map(|(index, (known, input))| {
         prevout(psbt, index, known.or_else(|| ancestors.as_ref()?.output(&input.previous_output)))
     });
@@ -44,6 +49,8 @@ fn prevout(psbt: &Psbt, index: usize, known: Option<TxOut>) -> Result<Prevout, R
         return Err(Refusal::NoSuchInput(number));
     };
     let outpoint = spent.previous_output;
+
+    // A `witness_utxo` is only a claim. A whole parent proves the output, because the input names its hash.
     let mut claimed = input.witness_utxo.clone();
     let mut proven = false;
     if let Some(parent) = &input.non_witness_utxo {
@@ -56,18 +63,21 @@ fn prevout(psbt: &Psbt, index: usize, known: Option<TxOut>) -> Result<Prevout, R
         }
         proven = true;
     }
+
+    // A false amount could hide a large fee, so a request that contradicts this node is refused.
     match (known, claimed) {
         (Some(known), Some(claimed)) if known != claimed => Err(Refusal::OtherPrevout(number)),
-        (Some(known), _) => Ok(Prevout { outpoint, output: Some(known), own: true, certain: true }),
-        (None, claimed) => Ok(Prevout { outpoint, output: claimed, own: false, certain: proven }),
+        (Some(known), _) => Ok(Prevout { outpoint, output: Some(known), is_local: true, is_certain: true }),
+        (None, claimed) => Ok(Prevout { outpoint, output: claimed, is_local: false, is_certain: proven }),
     }
 }
 
 /// Inputs minus outputs. `None` unless every input amount is certain.
 pub(super) fn fee(tx: &Transaction, prevouts: &[Prevout]) -> Option<Amount> {
-    let certain = |prevout: &Prevout| prevout.output.as_ref().filter(|_| prevout.certain).map(|output| output.value);
+    let certain_value =
+        |prevout: &Prevout| prevout.output.as_ref().filter(|_| prevout.is_certain).map(|output| output.value);
     let add = |sum: Amount, value: Amount| sum.checked_add(value);
-    let spent = prevouts.iter().map(certain).try_fold(Amount::ZERO, |sum, value| add(sum, value?))?;
+    let spent = prevouts.iter().map(certain_value).try_fold(Amount::ZERO, |sum, value| add(sum, value?))?;
     let paid = tx.output.iter().map(|output| output.value).try_fold(Amount::ZERO, add)?;
     spent.checked_sub(paid)
 }

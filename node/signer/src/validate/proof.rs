@@ -14,7 +14,7 @@ use crate::wire::script_input::ScriptInput;
 pub(super) struct Statement {
     pub text: String,
     /// The script of the address.
-    pub signer: ScriptBuf,
+    pub signing_address: ScriptBuf,
     /// The value of its coins.
     pub amount: Amount,
 }
@@ -32,28 +32,36 @@ pub(super) fn recognize(
         return Err(malformed(&format!("with a text of more than {max_text_bytes} bytes")));
     }
     let text = std::str::from_utf8(bytes).map_err(|_| malformed("whose text is not UTF-8"))?;
-    let first = prevouts.first().filter(|first| !first.own).and_then(|first| Some((first, first.output.as_ref()?)));
-    let Some((first, claimed)) = first else { return Err(malformed("without the output that its first input spends")) };
+
+    // The first input must spend the virtual transaction that commits to the text, and no real coin.
+    let Some(first @ Prevout { is_local: false, output: Some(claimed), .. }) = prevouts.first() else {
+        return Err(malformed("without the output that its first input spends"));
+    };
     let parent = to_spend(&claimed.script_pubkey, text);
     if first.outpoint != OutPoint::new(parent.compute_txid(), 0) || claimed.value != Amount::ZERO {
         return Err(malformed("whose text is not the one that it signs"));
     }
+
     if !has_proof_output(&psbt.unsigned_tx) {
         return Err(malformed("with another output than one OP_RETURN of no value"));
     }
+
+    // A signature that does not cover the first input could be reused in a real transaction.
     if inputs.iter().any(|item| !matches!(item.sighash, 0 | 1)) {
         return Err(malformed("with a sighash type other than DEFAULT and ALL"));
     }
+
     // The operator would take another party's address for the wallet's.
     if inputs.iter().all(|item| item.input != 0) {
         return Ok(None);
     }
+
     // All coins count, and not only the named ones, because an approval is bound to the transaction.
     let mut amount = Amount::ZERO;
     for (input, coin) in (0..).zip(prevouts).skip(1) {
-        amount += coin.output.as_ref().filter(|_| coin.own).ok_or(Refusal::UnknownPrevout(input))?.value;
+        amount += coin.output.as_ref().filter(|_| coin.is_local).ok_or(Refusal::UnknownPrevout(input))?.value;
     }
-    Ok(Some(Statement { text: text.to_owned(), signer: claimed.script_pubkey.clone(), amount }))
+    Ok(Some(Statement { text: text.to_owned(), signing_address: claimed.script_pubkey.clone(), amount }))
 }
 
 #[cfg(test)]
@@ -85,15 +93,17 @@ mod tests {
         let prevouts = psbt.unsigned_tx.input.iter().zip([0, 20, 300]).map(|(input, sat)| Prevout {
             outpoint: input.previous_output,
             output: Some(TxOut { value: Amount::from_sat(sat), script_pubkey: script.clone() }),
-            own: sat > 0,
-            certain: sat > 0,
+            is_local: sat > 0,
+            is_certain: sat > 0,
         });
         let key = KeyRef::Generated(KeyId { chain: ChainId::new(AddressType::Bech32, Branch::External), index: 0 });
         let inputs = Vec::from_iter((0..2).map(|input| ScriptInput { input, key, path: SpendPath::Ecdsa, sighash: 1 }));
         let mut request = Request { prevouts: prevouts.collect(), inputs, psbt };
         edit(&mut request);
         let statement = recognize(&request.psbt, &request.prevouts, &request.inputs, TEXT.len())?;
-        assert!(statement.as_ref().is_none_or(|statement| statement.text == TEXT && statement.signer == script));
+        assert!(
+            statement.as_ref().is_none_or(|statement| statement.text == TEXT && statement.signing_address == script)
+        );
         Ok(statement.map(|statement| statement.amount.to_sat()))
     }
 
@@ -103,7 +113,7 @@ mod tests {
         assert_eq!(proven(|request| request.inputs.truncate(1)), Ok(Some(320)));
         assert_eq!(proven(|request| request.psbt.unknown.clear()), Ok(None));
         assert_eq!(proven(|request| request.inputs[0].input = 2), Ok(None));
-        assert_eq!(proven(|request| request.prevouts[2].own = false), Err(Refusal::UnknownPrevout(2)));
+        assert_eq!(proven(|request| request.prevouts[2].is_local = false), Err(Refusal::UnknownPrevout(2)));
     }
 
     #[test]
@@ -117,7 +127,7 @@ mod tests {
                 |request| request.prevouts[0].output.as_mut().unwrap().value = Amount::ONE_SAT,
                 "not the one that it signs",
             ),
-            (|request| request.prevouts[0].own = true, "without the output"),
+            (|request| request.prevouts[0].is_local = true, "without the output"),
             (|request| request.psbt.unsigned_tx.output[0].value = Amount::ONE_SAT, "another output"),
             (|request| request.inputs[1].sighash = 0x81, "sighash type"),
         ];

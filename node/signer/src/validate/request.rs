@@ -29,7 +29,7 @@ use crate::wire::refusal::Refusal;
 use crate::wire::script_input::ScriptInput;
 use crate::wire::subject::{OutputKey, Subject};
 
-pub use crate::validate::keys::{ImportedKeySet, LEASE_WINDOW, Own};
+pub use crate::validate::keys::{ImportedKeySet, LEASE_WINDOW, WalletView};
 pub use crate::validate::sighash::MAX_HASHED_BYTES;
 
 /// Largest number of signatures in one request.
@@ -48,20 +48,19 @@ pub struct Findings {
     /// All coins the transaction spends.
     pub inputs: Vec<OutPoint>,
     /// The spent coins that one key of this wallet spends alone, according to this node's chain and mempool.
-    pub own: Vec<OutPoint>,
+    pub own_coins: Vec<OutPoint>,
     /// The request id: H(wallet, subject, unusual sighash types, idempotency key).
     pub request: [u8; 32],
     /// Inputs whose sighash type is neither DEFAULT nor ALL, each with its sighash byte.
     pub odd_sighashes: Vec<(u32, u8)>,
     /// The payment's idempotency key and the txid to record under it.
-    pub named: Option<(String, Txid)>,
+    pub idempotency: Option<(String, Txid)>,
     /// The spend that the policy evaluates. `None` for a message.
     pub spend: Option<Spend>,
-    /// Verified change. `reach` gives, per chain, the end of the change indexes that exceed the leases known to this
-    /// member.
+    /// The total of the verified change outputs.
     pub change: Amount,
     /// For each change address beyond the leases that this member knows: its chain, and its index plus one.
-    pub reach: Vec<(ChainId, u32)>,
+    pub unleased_change: Vec<(ChainId, u32)>,
     /// The verified change scripts of this transaction and of those that it replaces.
     pub change_scripts: HashSet<ScriptBuf>,
     /// The transaction with placeholder signatures of the right size.
@@ -71,13 +70,13 @@ pub struct Findings {
     /// Whether a script that is signed in has an absolute or relative timelock.
     pub has_timelock: bool,
     /// The first input that a generated key signs by the other key's scheme, in any session of the request.
-    pub crossing: Option<u32>,
+    pub cross_scheme_input: Option<u32>,
     /// Where each signature goes, if this session produces every signature that the transaction still needs.
     pub slots: Option<Vec<Slot>>,
     /// The text of a message.
     pub text: Option<String>,
     /// The script of the address that signs a message.
-    pub signer: Option<ScriptBuf>,
+    pub signing_address: Option<ScriptBuf>,
     /// Present if the message is a BIP322 proof.
     pub proof: Option<Proof>,
     /// The registered descriptor whose coins the transaction spends.
@@ -97,26 +96,26 @@ pub struct Proof {
 
 impl Findings {
     /// A request for signatures that is no transaction. It holds no coin, and no mempool tests it.
-    fn message(items: Vec<AnyKeyItem>, request: [u8; 32], text: String, signer: ScriptBuf) -> Self {
+    fn message(items: Vec<AnyKeyItem>, request: [u8; 32], text: String, signing_address: ScriptBuf) -> Self {
         Self {
             items,
             txid: None,
             inputs: Vec::new(),
-            own: Vec::new(),
+            own_coins: Vec::new(),
             request,
             odd_sighashes: Vec::new(),
-            named: None,
+            idempotency: None,
             spend: None,
             change: Amount::ZERO,
-            reach: Vec::new(),
+            unleased_change: Vec::new(),
             change_scripts: HashSet::new(),
             dummy: None,
             ancestors: None,
             has_timelock: false,
-            crossing: None,
+            cross_scheme_input: None,
             slots: None,
             text: Some(text),
-            signer: Some(signer),
+            signing_address: Some(signing_address),
             proof: None,
             descriptor: None,
             spends_registered: false,
@@ -125,52 +124,60 @@ impl Findings {
 }
 
 /// Checks a subject against this member's own keys, chain and mempool.
-pub fn check(own: Own<'_>, subject: &Subject, idempotency_key: Option<&str>) -> Result<Findings, Refusal> {
-    if idempotency_key.is_some_and(|name| name.len() > MAX_KEY_BYTES) {
+pub fn check(view: WalletView<'_>, subject: &Subject, idempotency_key: Option<&str>) -> Result<Findings, Refusal> {
+    if idempotency_key.is_some_and(|key| key.len() > MAX_KEY_BYTES) {
         return Err(Refusal::Malformed(format!("an idempotency key of more than {MAX_KEY_BYTES} bytes")));
     }
-    let transaction = |psbt: &[u8], inputs: &[ScriptInput], change, (first, count)| {
-        let psbt = decode(psbt, own.keys.network())?;
-        check_transaction(own, &psbt, (inputs, part_of(inputs.len(), first, count)?), change, idempotency_key)
+
+    let transaction = |psbt: &[u8], inputs: &[ScriptInput], change, first, count| {
+        let psbt = decode(psbt, view.keys.network())?;
+        let part = part_of(inputs.len(), first, count)?;
+        check_transaction(view, &psbt, inputs, part, change, idempotency_key)
     };
     match subject {
         Subject::Transaction { psbt, inputs, change, first, count } => {
             // One more than the limit is enough to be refused.
             let inputs: Vec<ScriptInput> = inputs.iter().take(MAX_ITEMS + 1).copied().map(ScriptInput::from).collect();
-            transaction(&psbt.0, &inputs, change, (*first, *count))
+            transaction(&psbt.0, &inputs, change, *first, *count)
         }
-        Subject::Scripts { psbt, inputs, change, first, count } => {
-            transaction(&psbt.0, inputs, change, (*first, *count))
-        }
+        Subject::Scripts { psbt, inputs, change, first, count } => transaction(&psbt.0, inputs, change, *first, *count),
         Subject::Message { text, key } if key.chain.address_type == AddressType::Legacy => {
-            check_message(own, text, KeyRef::Generated(*key), true)
+            check_message(view, text, KeyRef::Generated(*key), true)
         }
         Subject::Message { .. } => Err(Refusal::OtherScript(0)),
         Subject::ImportedKeyMessage { text, key, compressed } => {
-            check_message(own, text, KeyRef::Imported(*key), *compressed)
+            check_message(view, text, KeyRef::Imported(*key), *compressed)
         }
     }
 }
 
+/// Checks all `inputs`, so that every session of a large request is judged alike. This session signs only those in `part`.
 fn check_transaction(
-    own: Own<'_>,
+    view: WalletView<'_>,
     psbt: &Psbt,
-    (inputs, part): (&[ScriptInput], std::ops::Range<usize>),
+    inputs: &[ScriptInput],
+    part: std::ops::Range<usize>,
     change: &[OutputKey],
     idempotency_key: Option<&str>,
 ) -> Result<Findings, Refusal> {
     let tx = &psbt.unsigned_tx;
     no_coin_twice(tx)?;
     no_signature_twice(inputs)?;
-    let (prevouts, ancestors) = prevouts(own.chain, own.coordinator, psbt)?;
-    let signings = scripts::verify(own, psbt, &prevouts, inputs)?;
+
+    // What is signed. This member computes each hash itself, so it signs only the transaction that it has judged.
+    let (prevouts, ancestors) = prevouts(view.chain, view.coordinator, psbt)?;
+    let signings = scripts::verify(view, psbt, &prevouts, inputs)?;
     let mut items = sighash::items(tx, &prevouts, &signings)?;
     let dummy = dummy::sign(psbt, &prevouts, &signings);
-    let paying = own.paying_descriptor(&prevouts);
-    let spends_registered = own.spends_registered(&prevouts);
+
+    // Who is paid. Every output is a payment unless it is proven to be change.
+    let paying = view.paying_descriptor(&prevouts);
+    let spends_registered = view.spends_registered(&prevouts);
     // One coin of the wallet's own beside them must not turn a descriptor's coins into the wallet's change.
     let change = if spends_registered { &[] } else { change };
-    let Outputs { recipients, change: change_amount, reach } = own.outputs(tx, change, paying.as_deref())?;
+    let Outputs { recipients, change: change_amount, unleased_change } = view.outputs(tx, change, paying.as_deref())?;
+
+    // What the policy is told.
     let txid = tx.compute_txid();
     let odd_sighashes = odd_sighashes(inputs);
     let coins: Vec<OutPoint> = tx.input.iter().map(|input| input.previous_output).collect();
@@ -186,56 +193,65 @@ fn check_transaction(
         // Every sighash type other than DEFAULT and ALL leaves outputs or other inputs uncommitted.
         is_loose: !odd_sighashes.is_empty(),
         // The number of inputs fits in a u32.
-        unknown_prevout: prevouts.iter().position(|prevout| !prevout.own).map(|index| index as u32),
-        unproven_prevout: sighash::unproven(own.keys.network(), &prevouts, &signings),
+        unknown_prevout: prevouts.iter().position(|prevout| !prevout.is_local).map(|index| index as u32),
+        unproven_prevout: sighash::unproven(view.keys.network(), &prevouts, &signings),
         may_sign_text: may_sign_text(&prevouts, inputs),
     };
-    let request = request_id(&own.wallet, &txid.to_byte_array(), &odd_sighashes, idempotency_key);
-    let crossing = signings.iter().find(|signing| signing.crosses_schemes()).map(|signing| signing.request.input);
-    if let Some(proof::Statement { text, signer, amount }) = proof::recognize(psbt, &prevouts, inputs, MAX_TEXT_BYTES)?
+    let request = request_id(&view.wallet, &txid.to_byte_array(), &odd_sighashes, idempotency_key);
+    let cross_scheme_input =
+        signings.iter().find(|signing| signing.crosses_schemes()).map(|signing| signing.request.input);
+
+    // A BIP322 proof has the form of a transaction, but can move no coin.
+    if let Some(proof::Statement { text, signing_address, amount }) =
+        proof::recognize(psbt, &prevouts, inputs, MAX_TEXT_BYTES)?
     {
-        let message = Findings::message(items.drain(part).collect(), request, text, signer);
-        return Ok(Findings { crossing, proof: Some(Proof { amount, as_spend: spend }), ..message });
+        let message = Findings::message(items.drain(part).collect(), request, text, signing_address);
+        return Ok(Findings { cross_scheme_input, proof: Some(Proof { amount, as_spend: spend }), ..message });
     }
+
+    // Whether this session's signatures complete the transaction.
     let named: BTreeSet<usize> = inputs.iter().map(|named| named.input as usize).collect();
     let others_signed = (0..).zip(&psbt.inputs).all(|(input, described)| is_final(described) || named.contains(&input));
     let is_whole = part.len() == items.len() && others_signed;
+
     Ok(Findings {
         txid: Some(txid),
         inputs: coins,
-        own: own_coins(&prevouts, &signings),
+        own_coins: own_coins(&prevouts, &signings),
         request,
         odd_sighashes,
-        named: idempotency_key.map(|name| (name.to_owned(), txid)),
-        change_scripts: change_scripts(own, tx, change, &spend, paying.as_deref()),
+        idempotency: idempotency_key.map(|key| (key.to_owned(), txid)),
+        change_scripts: change_scripts(view, tx, change, &spend, paying.as_deref()),
         spend: Some(spend),
         change: change_amount,
-        reach,
+        unleased_change,
         dummy: Some(dummy.transaction),
         ancestors,
         has_timelock: signings.iter().any(|signing| matches!(signing.lock, Lock::Script { has_timelock: true, .. })),
-        crossing,
+        cross_scheme_input,
         slots: is_whole.then(|| signings.iter().map(Slot::of).collect()).flatten(),
         items: items.drain(part).collect(),
         text: None,
-        signer: None,
+        signing_address: None,
         proof: None,
         descriptor: paying.map(|descriptor| descriptor.text.clone()),
         spends_registered,
     })
 }
 
-fn check_message(own: Own<'_>, text: &str, key: KeyRef, compressed: bool) -> Result<Findings, Refusal> {
+fn check_message(view: WalletView<'_>, text: &str, key: KeyRef, compressed: bool) -> Result<Findings, Refusal> {
     if text.len() > MAX_TEXT_BYTES {
         return Err(Refusal::Malformed(format!("a message of more than {MAX_TEXT_BYTES} bytes")));
     }
-    let public_key = bitcoin::PublicKey { compressed, inner: own.key(key, 0)?.public_key };
-    let signer = ScriptBuf::new_p2pkh(&public_key.pubkey_hash());
+
+    let public_key = bitcoin::PublicKey { compressed, inner: view.key(key, 0)?.public_key };
+    let signing_address = ScriptBuf::new_p2pkh(&public_key.pubkey_hash());
     let message = bitcoin::sign_message::signed_msg_hash(text).to_byte_array();
+
     // Bind the request id to the address: the same text signed by another address is a different statement.
-    let of_address = sha256::Hash::hash(&[message.as_slice(), signer.as_bytes()].concat()).to_byte_array();
+    let of_address = sha256::Hash::hash(&[message.as_slice(), signing_address.as_bytes()].concat()).to_byte_array();
     let items = vec![AnyKeyItem { key, method: SignMethod::Ecdsa, message }];
-    Ok(Findings::message(items, request_id(&own.wallet, &of_address, &[], None), text.to_owned(), signer))
+    Ok(Findings::message(items, request_id(&view.wallet, &of_address, &[], None), text.to_owned(), signing_address))
 }
 
 /// The txid of the subject, if it is a decodable transaction.
@@ -312,12 +328,12 @@ fn own_coins(prevouts: &[Prevout], signings: &[Signing<'_>]) -> Vec<OutPoint> {
     let alone = signings.iter().filter(|signing| signing.single_key().is_some());
     let inputs: BTreeSet<usize> = alone.map(|signing| signing.request.input as usize).collect();
     let coins = inputs.iter().filter_map(|input| prevouts.get(*input));
-    coins.filter(|prevout| prevout.own).map(|prevout| prevout.outpoint).collect()
+    coins.filter(|prevout| prevout.is_local).map(|prevout| prevout.outpoint).collect()
 }
 
 /// Whether the request asks to sign for a zero-value coin that is unknown locally. BIP322 signs a message by spending
 /// such a coin, which never exists on chain.
 fn may_sign_text(prevouts: &[Prevout], inputs: &[ScriptInput]) -> bool {
-    let named = inputs.iter().filter_map(|item| prevouts.get(item.input as usize)).filter(|prevout| !prevout.own);
+    let named = inputs.iter().filter_map(|item| prevouts.get(item.input as usize)).filter(|prevout| !prevout.is_local);
     named.filter_map(|prevout| prevout.output.as_ref()).any(|coin| coin.value == Amount::ZERO)
 }

@@ -19,7 +19,7 @@ use tss_wallet::keys::KeyRef;
 use tss_wallet::sign::any_key::SignMethod;
 use tss_wallet::wallet::keychain::Keychains;
 
-use crate::validate::keys::{Own, WalletKey};
+use crate::validate::keys::{WalletKey, WalletView};
 use crate::validate::prevouts::Prevout;
 use crate::wire::refusal::Refusal;
 use crate::wire::script_input::{ScriptInput, SpendPath};
@@ -45,7 +45,7 @@ pub(super) enum Lock<'a> {
 
 /// A coin that one signature spends.
 #[derive(Debug, Clone, Copy)]
-pub enum SingleKey {
+pub(crate) enum SingleKey {
     /// P2PK.
     Pk,
     /// P2PKH.
@@ -93,7 +93,7 @@ impl Signing<'_> {
 
 /// Verifies every requested signature. The result is in the same order.
 pub(super) fn verify<'a>(
-    own: Own<'_>,
+    view: WalletView<'_>,
     psbt: &'a Psbt,
     prevouts: &'a [Prevout],
     requests: &[ScriptInput],
@@ -104,8 +104,9 @@ pub(super) fn verify<'a>(
         let (input, prevout) =
             psbt.inputs.get(index).zip(prevouts.get(index)).ok_or(Refusal::NoSuchInput(request.input))?;
         let coin = prevout.output.as_ref().ok_or(Refusal::UnknownPrevout(request.input))?;
-        let key = own.key(request.key, request.input)?;
-        let unlocked = scripts.unlocked_by(own.keys, &key, request, input, &coin.script_pubkey);
+
+        let key = view.key(request.key, request.input)?;
+        let unlocked = scripts.unlocked_by(view.keys, &key, request, input, &coin.script_pubkey);
         let (method, lock) = unlocked.ok_or(Refusal::OtherScript(request.input))?;
         Ok(Signing { request: *request, coin, method, lock })
     };
@@ -165,6 +166,7 @@ impl<'a> Scripts<'a> {
             Entry::Occupied(known) => return Some(known.into_mut()),
             Entry::Vacant(vacant) => vacant,
         };
+
         let (script, place) = if let SpendPath::TaprootLeaf(leaf) = request.path {
             let (control, script) = *self.leaves.entry(request.input).or_insert_with(|| leaves(input)).get(&leaf)?;
             let is_committed = control.verify_taproot_commitment(SECP256K1, output_key(coin)?, script);
@@ -185,7 +187,8 @@ struct Parsed<'a> {
 
 impl<'a> Parsed<'a> {
     fn new(script: &'a Script, place: Place<'a>) -> Self {
-        let (mut pushes, mut has_timelock) = (HashSet::new(), false);
+        let mut pushes = HashSet::new();
+        let mut has_timelock = false;
         for instruction in script.instructions().flatten() {
             match instruction {
                 Instruction::PushBytes(push) if push.len() >= hash160::Hash::LEN => {
@@ -225,6 +228,7 @@ fn ecdsa_script<'a>(input: &'a Input, coin: &'a Script) -> Option<(&'a Script, P
         true => Some(input.redeem_script.as_deref().filter(|script| script.to_p2sh() == *coin)?),
         false => None,
     };
+
     let outer = redeem.unwrap_or(coin);
     if !outer.is_witness_program() {
         return Some((outer, redeem.map_or(Place::Bare, Place::Sh)));

@@ -29,8 +29,11 @@ pub(super) fn items(
     signings: &[Signing<'_>],
 ) -> Result<Vec<AnyKeyItem>, Refusal> {
     limit_legacy_hashing(tx, signings)?;
+
     let coins = prevouts.iter().zip(0..).map(|(prevout, number)| prevout.output.as_ref().ok_or(number)).collect();
-    let (mut hasher, mut hashes) = (Hasher { cache: SighashCache::new(tx), coins }, HashMap::new());
+    let mut hasher = Hasher { cache: SighashCache::new(tx), coins };
+    let mut hashes = HashMap::new();
+
     let item = |signing: &Signing<'_>| {
         let ScriptInput { input, key, path, sighash } = signing.request;
         let message = match hashes.entry((input, path, sighash)) {
@@ -65,7 +68,9 @@ impl Hasher<'_> {
         if sighash & !ANYONECANPAY == SINGLE && input as usize >= self.cache.transaction().output.len() {
             return Err(Refusal::SighashType(input));
         }
-        let (index, TxOut { value, script_pubkey: coin }) = (input as usize, signing.coin);
+
+        let index = input as usize;
+        let TxOut { value, script_pubkey: coin } = signing.coin;
         let kind = EcdsaSighashType::from_standard(u32::from(sighash)).map_err(|_| Refusal::SighashType(input));
         let cache = &mut self.cache;
         let hash = match signing.lock {
@@ -90,13 +95,15 @@ impl Hasher<'_> {
 
     /// `None` for a sighash type that taproot does not have.
     fn taproot(&mut self, signing: &Signing<'_>, leaf: Option<TapLeafHash>) -> Result<Option<[u8; 32]>, Refusal> {
-        let (index, sighash) = (signing.request.input as usize, signing.request.sighash);
+        let index = signing.request.input as usize;
+        let sighash = signing.request.sighash;
         let Ok(kind) = TapSighashType::from_consensus_u8(sighash) else { return Ok(None) };
         let coins = if sighash & ANYONECANPAY == 0 {
             Prevouts::All(self.coins.as_ref().map_err(|unknown| Refusal::UnknownPrevout(*unknown))?)
         } else {
             Prevouts::One(index, signing.coin)
         };
+
         let hash = match leaf {
             Some(leaf) => self.cache.taproot_script_spend_signature_hash(index, &coins, leaf, kind),
             None => self.cache.taproot_key_spend_signature_hash(index, &coins, kind),
@@ -115,8 +122,9 @@ pub(super) fn unproven(network: Network, prevouts: &[Prevout], signings: &[Signi
     if network == Network::Regtest || signings.iter().all(covers_all) {
         return None;
     }
+
     // With signatures for two or more inputs, one of them does not commit to this coin's amount.
     let is_covered = |input| signings.iter().all(|signing| signing.request.input == input && !signing.is_legacy());
     let mut numbered = prevouts.iter().zip(0_u32..);
-    numbered.find(|(prevout, number)| !prevout.certain && !is_covered(*number)).map(|(_, number)| number)
+    numbered.find(|(prevout, number)| !prevout.is_certain && !is_covered(*number)).map(|(_, number)| number)
 }

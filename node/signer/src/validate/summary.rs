@@ -9,7 +9,7 @@ use tss_wallet::audit::{Entry, Kind};
 use tss_wallet::{MemberId, PartyIndex, SessionId};
 
 use crate::env::Chain;
-use crate::schema::approval::{Approval, Details, Payment};
+use crate::schema::approval::{Details, Payment, Question};
 use crate::state::epoch::EpochSigner;
 use crate::validate::request::Findings;
 use crate::wire::approval::Provenance;
@@ -40,22 +40,23 @@ pub struct Requester {
 }
 
 /// A request's audit entry, still without its outcome.
-pub fn entry(chain: &dyn Chain, asking: &Requester, checked: &Findings) -> Entry {
+pub fn entry(chain: &dyn Chain, requester: &Requester, checked: &Findings) -> Entry {
     let mut detail = described(chain, checked);
-    if let Some(origin) = asking.provenance.origin.filter(|origin| *origin != asking.coordinator) {
+    if let Some(origin) = requester.provenance.origin.filter(|origin| *origin != requester.coordinator) {
         detail.push_str(&format!("; on behalf of {}", peer_name(&origin)));
     }
+
     Entry {
         time: chain.now(),
         kind: Kind::Request,
         request: Some(checked.request),
-        session: asking.session,
-        member: Some(asking.coordinator),
+        session: requester.session,
+        member: Some(requester.coordinator),
         txid: checked.txid,
         outcome: String::new(),
         detail,
     }
-    .by_user(asking.provenance.user.as_deref())
+    .by_user(requester.provenance.user.as_deref())
 }
 
 /// Describes the request for the audit log.
@@ -68,8 +69,9 @@ pub(crate) fn described(chain: &dyn Chain, checked: &Findings) -> String {
         };
         address.map_or_else(|_| shortened(), |address| address.to_string())
     };
+
     let Some(spend) = &checked.spend else {
-        let signer = checked.signer.as_ref().map(named).unwrap_or_default();
+        let signer = checked.signing_address.as_ref().map(named).unwrap_or_default();
         let text = checked.text.as_deref().unwrap_or_default();
         // Escape the text so that it stays on one line.
         let shown: String = text.escape_debug().take(MAX_LOGGED_TEXT).collect();
@@ -77,6 +79,7 @@ pub(crate) fn described(chain: &dyn Chain, checked: &Findings) -> String {
         let form = funds.map(|funds| format!(", as a proof with coins of {funds} BTC")).unwrap_or_default();
         return format!("a message of {} bytes by {signer}{form}: \"{shown}\"", text.len());
     };
+
     let mut out = String::from("pays ");
     for (position, (script, amount)) in spend.recipients.iter().take(MAX_LOGGED_PAYMENTS).enumerate() {
         if position > 0 {
@@ -90,6 +93,7 @@ pub(crate) fn described(chain: &dyn Chain, checked: &Findings) -> String {
     if let Some(more) = spend.recipients.len().checked_sub(MAX_LOGGED_PAYMENTS).filter(|more| *more > 0) {
         out.push_str(&format!(" and {more} more"));
     }
+
     match spend.fee {
         Some(fee) => out.push_str(&format!("; fee {}", fee.display_in(bitcoin::Denomination::Bitcoin))),
         None => out.push_str("; fee unknown"),
@@ -97,6 +101,7 @@ pub(crate) fn described(chain: &dyn Chain, checked: &Findings) -> String {
     if let Some(descriptor) = &checked.descriptor {
         out.push_str(&format!("; from the descriptor #{}", descriptor.rsplit('#').next().unwrap_or_default()));
     }
+
     let types: BTreeSet<String> = checked.odd_sighashes.iter().map(|(_, byte)| format!("{byte:#04x}")).collect();
     if !types.is_empty() {
         let exposed = spend.exposed.display_in(bitcoin::Denomination::Bitcoin);
@@ -108,30 +113,31 @@ pub(crate) fn described(chain: &dyn Chain, checked: &Findings) -> String {
     out
 }
 
-pub(crate) fn approval_request(
+/// What the operator is shown of a request. The enforcer adds the rule and the concerns.
+pub(crate) fn question_for(
     chain: &dyn Chain,
     signer: &EpochSigner,
-    asking: &Requester,
+    requester: &Requester,
     checked: &Findings,
-) -> Approval {
+) -> Question {
     let payments = checked.spend.iter().flat_map(|spend| &spend.recipients);
-    Approval {
+    Question {
         txid: checked.txid,
         transaction: checked.dummy.as_ref().map(|dummy| unsigned(dummy, &checked.odd_sighashes)).unwrap_or_default(),
         text: checked.text.clone().unwrap_or_default(),
-        signer: checked.signer.as_ref().map(|script| script.to_bytes()),
+        signing_address: checked.signing_address.as_ref().map(|script| script.to_bytes()),
         payments: payments
             .map(|(script, amount)| Payment { script: script.to_bytes(), sat: amount.to_sat() })
             .collect(),
         change_sat: checked.change.to_sat(),
         fee_sat: checked.spend.as_ref().and_then(|spend| spend.fee).map(bitcoin::Amount::to_sat),
-        agreed: asking.agreed.iter().filter_map(|party| signer.public().roster.member(*party).copied()).collect(),
+        agreed: requester.agreed.iter().filter_map(|party| signer.public().roster.member(*party).copied()).collect(),
         details: Details {
             proven_sat: checked.proof.as_ref().map(|proof| proof.amount.to_sat()),
             has_unknown_text: checked.spend.as_ref().is_some_and(|spend| spend.may_sign_text),
             descriptor: checked.descriptor.clone(),
         },
-        ..Approval::new(asking.coordinator, "", chain.now(), asking.approval_seconds)
+        ..Question::new(requester.coordinator, "", chain.now(), requester.approval_seconds)
     }
 }
 
@@ -146,6 +152,7 @@ pub fn unsigned(dummy: &Transaction, odd_sighashes: &[(u32, u8)]) -> Vec<u8> {
     if odd_sighashes.is_empty() {
         return bare;
     }
+
     let Ok(mut psbt) = Psbt::from_unsigned_tx(tx) else { return bare };
     for (input, sighash) in odd_sighashes {
         if let Some(input) = psbt.inputs.get_mut(*input as usize) {

@@ -1,4 +1,4 @@
-//! Signed approvals, and the messages that collect them or delegate a payment (ADR 31). All need `Feature::SignedApprovals`.
+//! Signed approvals, and who is behind a request (ADR 31). Only members with `Feature::SignedApprovals` exchange them.
 
 use bitcoin::Txid;
 use bitcoin::hashes::{Hash, sha256};
@@ -51,7 +51,8 @@ impl SignedApproval {
 
     /// Every part but the last has a fixed length.
     fn statement(&self, wallet: &WalletId, request: &[u8; 32]) -> Vec<u8> {
-        let (expires, has_user) = (self.expires.to_be_bytes(), [u8::from(self.user.is_some())]);
+        let expires = self.expires.to_be_bytes();
+        let has_user = [u8::from(self.user.is_some())];
         let user = self.user.as_deref().unwrap_or_default().as_bytes();
         [SIGNATURE_DOMAIN, wallet.as_bytes(), request, &expires, &has_user, user].concat()
     }

@@ -58,7 +58,7 @@ impl Topic {
     pub const MERKLE_PROOF: Self = Self(0x42);
     /// A stranger's mined transaction that double-spends one of the wallet.
     pub const CONFLICT: Self = Self(0x43);
-    /// The course of a payment request.
+    /// A request's state and answers: see [`request_facts`](super::request_facts).
     pub const REQUEST: Self = Self(0x81);
 
     /// The class of the log that holds this topic's facts.
@@ -155,7 +155,7 @@ pub struct Fact {
     /// no author can make a value final.
     #[serde(deserialize_with = "superseded")]
     pub supersedes: Vec<FactId>,
-    /// The author's clock, in seconds since 1970. For display only.
+    /// The author's clock, in seconds since 1970. It does not order the facts of a subject.
     pub time: u64,
     /// The kind of value.
     pub topic: Topic,

@@ -39,7 +39,8 @@ impl Freeze {
     }
 
     fn statement(&self, wallet: &WalletId) -> Vec<u8> {
-        let (number, epoch) = (self.number.to_be_bytes(), self.epoch.0.to_be_bytes());
+        let number = self.number.to_be_bytes();
+        let epoch = self.epoch.0.to_be_bytes();
         [SIGNATURE_DOMAIN, wallet.as_bytes(), &number, &epoch, self.reason.as_bytes()].concat()
     }
 }

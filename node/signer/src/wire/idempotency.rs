@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 pub const MAX_KEY_BYTES: usize = 255;
 
 /// The hash by which members refer to an idempotency key.
-pub fn digest(name: &str) -> [u8; 32] {
-    sha256::Hash::hash(name.as_bytes()).to_byte_array()
+pub fn digest(key: &str) -> [u8; 32] {
+    sha256::Hash::hash(key.as_bytes()).to_byte_array()
 }
 
 /// The last transaction that a member signed, or tried to sign, under an idempotency key.
@@ -25,7 +25,7 @@ pub struct PaymentClaim {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GossipedPayment {
     /// The digest of the idempotency key.
-    pub name: [u8; 32],
+    pub key_digest: [u8; 32],
     /// A coin spent by every transaction signed under the key, and by any fee-bumped replacement.
     pub input: OutPoint,
 }

@@ -42,13 +42,15 @@ pub enum Subject {
         /// Where this session's part of `inputs` starts.
         first: u32,
         /// The length of that part.
-        count: u32 },
+        count: u32,
+    },
     /// A text for `signmessage`.
     Message {
         /// The message.
         text: String,
         /// The key of a legacy address.
-        key: KeyId },
+        key: KeyId,
+    },
     /// Like `Transaction`, for any key of the wallet in any script. The PSBT's inputs carry the scripts, and `inputs` has one
     /// entry for each signature.
     Scripts {
@@ -71,7 +73,8 @@ pub enum Subject {
         /// The key that is to sign.
         key: ImportedKeyRef,
         /// Whether the address hashes the compressed key.
-        compressed: bool },
+        compressed: bool,
+    },
 }
 
 impl Subject {

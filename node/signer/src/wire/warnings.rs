@@ -28,7 +28,7 @@ pub trait Report: Serialize + DeserializeOwned {
 /// The members that the author's operator has suspended, each with the reason.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SuspensionList {
-    /// The length of the author's audit log at the time, as in [`super::Message::Suspensions`].
+    /// The length of the author's audit log at the time, as in the co-signer's `Message::Suspensions`.
     pub entries: u64,
     /// The reason for each suspended member.
     pub members: BTreeMap<MemberId, String>,

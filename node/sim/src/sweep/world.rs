@@ -112,7 +112,7 @@ impl World {
         let node = Node::start_in(env, &self.chain, dir, options, Some((tap.clone(), events))).await;
         self.monitor.lock().note(format_args!("{member} has started"));
         self.check_disk(&node.manager, &tap);
-        if let Some(share_state) = node.manager.core().unwrap().state_by_name(WALLET) {
+        if let Some(share_state) = node.manager.cosigner().unwrap().state_by_name(WALLET) {
             self.monitor.lock().check(|invariants| invariants.restarted(member, &Promises(&share_state)));
         }
         *tap.has_started.lock() = true;
@@ -192,9 +192,10 @@ impl World {
     }
 
     fn check_disk(&self, manager: &WalletManager, tap: &Tap) {
-        let core = manager.core().unwrap();
+        let cosigner = manager.cosigner().unwrap();
         // A node without a share has no open database to read.
-        if tap.process.database().is_none() && core.state_by_name(WALLET).is_none() && !core.is_joining(WALLET) {
+        if tap.process.database().is_none() && cosigner.state_by_name(WALLET).is_none() && !cosigner.is_joining(WALLET)
+        {
             self.monitor.lock().check_shares(tap.member, Shares::default());
         }
         tap.check_disk();

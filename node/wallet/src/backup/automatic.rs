@@ -227,6 +227,6 @@ impl AutomaticBackup {
 fn report_key(original: &Original, target: Option<&Target>) {
     let fingerprint = target.and_then(|target| target.key).map(|key| key.fingerprint().0);
     if let Some(keys) = &original.keys {
-        publish_backup_key(keys.quorum.core().publishing(), &keys.share_state, fingerprint);
+        publish_backup_key(keys.quorum.cosigner().publishing(), &keys.share_state, fingerprint);
     }
 }

@@ -11,6 +11,6 @@ pub(super) fn prefix(wallet: &str, keys: &Keys) -> String {
 pub(super) fn owner(wallet: &str, keys: &Keys) -> String {
     let wallet: String =
         wallet.chars().take(40).map(|letter| if letter.is_alphanumeric() { letter } else { '_' }).collect();
-    let member: String = keys.quorum.core().me().fingerprint().split(' ').take(2).collect();
+    let member: String = keys.quorum.cosigner().me().fingerprint().split(' ').take(2).collect();
     format!("{wallet}-{member}")
 }

@@ -15,8 +15,8 @@ use crate::quorum::Keys;
 const SHOWN_SECONDS: u64 = 7 * 86_400;
 
 pub(crate) fn warnings(Keys { quorum, share_state }: &Keys) -> Vec<Warning> {
-    let me = quorum.core().me();
-    let now = quorum.core().chain().now();
+    let me = quorum.cosigner().me();
+    let now = quorum.cosigner().chain().now();
     let describe = |(member, report): (MemberId, BackupKeyInUse)| {
         let changed = report.changed.filter(|changed| now.abs_diff(*changed) < SHOWN_SECONDS)?;
         let peer = peer_name(&member);

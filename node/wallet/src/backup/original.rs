@@ -47,7 +47,7 @@ impl Original {
         if let Some(Keys { quorum, share_state }) = &keys {
             if let Some(destination) = destination {
                 let detail = format!("to {}", destination.display());
-                reshare::note(quorum.core().chain().as_ref(), share_state, "copied", detail);
+                reshare::note(quorum.cosigner().chain().as_ref(), share_state, "copied", detail);
             }
             share_state.enforcer().sync()?;
         }
@@ -76,8 +76,11 @@ impl Original {
                 rows.extend(best.value.map(|value| (best.table.into(), best.key, value)));
                 // A balance that may be too low would hide a shortfall. A restored wallet then passes on its own backup's row.
                 if let Some((keys, tip)) = keys.zip(wallet.tip()).filter(|_| warning::of(wallet).is_none()) {
-                    let row =
-                        balance::encode(tip.height, keys.quorum.core().chain().now(), &wallet.balances(0, false, true));
+                    let row = balance::encode(
+                        tip.height,
+                        keys.quorum.cosigner().chain().now(),
+                        &wallet.balances(0, false, true),
+                    );
                     rows.push((Family::Meta, balance::KEY.to_vec(), row.map_err(|_| ArchiveError::Damaged)?));
                 }
             }

@@ -34,7 +34,7 @@ pub(crate) fn record(Keys { quorum, share_state }: &Keys, epoch: Option<Epoch>) 
     };
     batch.put(Family::Claims, PAPER_DESCRIPTORS, registered_count(share_state.db())?.to_be_bytes());
     share_state.db().write(&batch, Sync::Yes).map_err(StateError::from)?;
-    publish_copies(quorum.core().publishing(), share_state);
+    publish_copies(quorum.cosigner().publishing(), share_state);
     Ok(())
 }
 

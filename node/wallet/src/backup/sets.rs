@@ -55,12 +55,12 @@ pub(crate) fn warnings(Keys { quorum, share_state }: &Keys) -> Vec<Warning> {
     if matches!(quorum, Quorum::Embedded(_)) {
         return Vec::new();
     }
-    let (me, public) = (quorum.core().me(), share_state.public());
+    let (me, public) = (quorum.cosigner().me(), share_state.public());
     let mut reported = reports::<ShareCopies>(share_state.facts());
     reported.extend(copies::recorded(share_state.db(), public).ok().map(|own| (me, own)));
     let copies = public.roster.members().iter().map(|member| (*member, reported.remove(member).unwrap_or_default()));
     let holdings =
-        Holdings { me, copies: copies.collect(), outdated: outdated_members(quorum.core().peers(), share_state) };
+        Holdings { me, copies: copies.collect(), outdated: outdated_members(quorum.cosigner().peers(), share_state) };
     let (threshold, epoch) = (public.roster.threshold(), public.epoch);
     let backups = holdings.shortfall(|copies| copies.backup).map(|held| {
         let message = format!(

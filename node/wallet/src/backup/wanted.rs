@@ -59,7 +59,7 @@ impl Wanted {
             owner: file_names::owner(&original.name, &keys),
             epoch: share_state.epoch().0,
             version: sha256::Hash::hash(&contents)[..4].to_lower_hex_string(),
-            created: keys.quorum.core().chain().now(),
+            created: keys.quorum.cosigner().chain().now(),
             is_locked: false,
         };
         Ok(Self { original, keys, target, name })
@@ -159,13 +159,13 @@ impl Wanted {
         let setup = &self.original.options.setup;
         let entry = |member: tss_wallet::MemberId| {
             let peer = peer_id_of(member.0);
-            let addresses = quorum.core().peers().carrier().peer(&peer)?.addresses;
+            let addresses = quorum.cosigner().peers().carrier().peer(&peer)?.addresses;
             Some(SetupCode::new(setup.chain, member.0, setup.names.entered(&peer), addresses).to_entry())
         };
         Summary {
             wallet_id: share_state.wallet().0,
             wallet_name: self.original.name.clone(),
-            member: quorum.core().me().0,
+            member: quorum.cosigner().me().0,
             member_name: setup.names.own().map(|name| name.to_string()),
             epoch: share_state.epoch().0,
             statement: share_state.public().statement(),
@@ -182,7 +182,7 @@ impl Wanted {
         if last_backup::warning(share_state).is_some() {
             staged.stamp.record(share_state.db())?;
         }
-        publish_copies(quorum.core().publishing(), share_state);
+        publish_copies(quorum.cosigner().publishing(), share_state);
         staged.written.store(share_state.db())
     }
 }

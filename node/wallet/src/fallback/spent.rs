@@ -18,7 +18,7 @@ use crate::quorum::{Keys, QuorumAccess};
 const ALARM_SECONDS: u64 = 30 * 24 * 60 * 60;
 
 pub(crate) fn warning(ledger: &SharedLedger, keys: &Keys) -> Option<Warning> {
-    let now = keys.quorum.core().chain().now();
+    let now = keys.quorum.cosigner().chain().now();
     let wallet = ledger.lock();
     let recent = wallet.fallback_spends().iter().filter(|spend| now < spend.time.saturating_add(ALARM_SECONDS));
     let recent = Vec::from_iter(recent);
@@ -46,7 +46,7 @@ pub(crate) fn audit(ledger: &SharedLedger, quorum: &QuorumAccess) {
     for FallbackSpend { txid, amount, .. } in new {
         let Some(Keys { share_state, quorum }) = quorum.keys() else { return };
         let entry = Entry {
-            time: quorum.core().chain().now(),
+            time: quorum.cosigner().chain().now(),
             kind: Kind::Signed,
             request: None,
             session: None,

@@ -19,10 +19,10 @@ const LOSS_GRACE: Duration = Duration::from_secs(10);
 
 /// When each member was last connected, in Unix time, if that is known.
 pub(crate) fn last_seen(Keys { quorum, share_state }: &Keys) -> BTreeMap<MemberId, u64> {
-    let (core, recorded) = (quorum.core(), share_state.presence().last_seen(share_state.db()));
+    let (cosigner, recorded) = (quorum.cosigner(), share_state.presence().last_seen(share_state.db()));
     let time = |member: &MemberId| {
-        if *member == core.me() || core.is_member_online(member) {
-            return Some(core.chain().now());
+        if *member == cosigner.me() || cosigner.is_member_online(member) {
+            return Some(cosigner.chain().now());
         }
         recorded.get(member).filter(|seen| seen.was_connected).map(|seen| seen.time)
     };
@@ -43,7 +43,7 @@ pub(super) fn held_up(Keys { quorum, share_state }: &Keys, members: &Members) ->
     let message = if total - members.without_share.len() - away.len() < dealers {
         format!("Every refresh, repair, key import and change of members waits for {waited_for}.")
     } else {
-        let is_scheduled = quorum.core().membership().refresh_interval.is_some();
+        let is_scheduled = quorum.cosigner().membership().refresh_interval.is_some();
         let what = if is_scheduled { "Scheduled refreshes and key imports" } else { "Key imports" };
         format!("{what} wait for {waited_for}. Any other change of shares now would give {waited_for} no share.")
     };
@@ -51,7 +51,7 @@ pub(super) fn held_up(Keys { quorum, share_state }: &Keys, members: &Members) ->
 }
 
 pub(crate) fn warnings(keys @ Keys { quorum, share_state }: &Keys) -> Vec<Warning> {
-    let (core, recorded) = (quorum.core(), share_state.presence().last_seen(share_state.db()));
+    let (cosigner, recorded) = (quorum.cosigner(), share_state.presence().last_seen(share_state.db()));
     let about = |kind, member: &MemberId, predicate: String| {
         let mut warning = Warning::new(kind, format!("{} {predicate}", peer_name(member)));
         warning.members.push(peer_name(member));
@@ -72,14 +72,15 @@ pub(crate) fn warnings(keys @ Keys { quorum, share_state }: &Keys) -> Vec<Warnin
             let advice = " Its operator gets a new one with repairshare. If it is lost, replace it with replacemember.";
             warnings.push(about(WarningKind::MemberWithoutShare, &member, predicate).advise(advice));
         }
-        let days = recorded.get(&member).map_or(0, |seen| core.chain().now().saturating_sub(seen.time) / DAY_SECONDS);
-        if days >= LONG_ABSENCE_DAYS && !core.is_member_online(&member) {
+        let days =
+            recorded.get(&member).map_or(0, |seen| cosigner.chain().now().saturating_sub(seen.time) / DAY_SECONDS);
+        if days >= LONG_ABSENCE_DAYS && !cosigner.is_member_online(&member) {
             let predicate = format!("has not been seen for {days} days. Start it, to check that it still works.");
             let advice = " If it is lost, replace it with replacemember.";
             warnings.push(about(WarningKind::MemberAbsent, &member, predicate).advise(advice));
         }
     }
-    if is_refresh_overdue(core.transport(), share_state) {
+    if is_refresh_overdue(cosigner.transport(), share_state) {
         let message = "The scheduled refresh is overdue. It runs once every member with a share is online, unlocked and not \
                        suspended.";
         warnings.push(Warning::new(WarningKind::RefreshOverdue, message.to_owned()));

@@ -14,7 +14,7 @@ pub(crate) fn warnings(keys: &Keys) -> Vec<Warning> {
 /// Earlier releases accepted these.
 fn unsignable(Keys { quorum, share_state }: &Keys) -> Vec<Warning> {
     let Some(policy) = share_state.enforcer().full_policy() else { return Vec::new() };
-    let engine = quorum.core().chain().scripts();
+    let engine = quorum.cosigner().chain().scripts();
     let describe = |(position, text): (usize, &String)| {
         let error =
             check_signable(engine.as_ref(), share_state.keys(), text, policy.restrictions.cross_scheme).err()?;

@@ -106,10 +106,10 @@ pub(crate) struct Members {
 impl Members {
     /// `failure` is that of this node's disk.
     pub fn of(keys: &Keys, failure: Option<&WriteFailure>) -> Self {
-        let (core, share_state) = (keys.quorum.core(), &keys.share_state);
-        let (me, epoch) = (core.me(), Some(share_state.epoch()));
+        let (cosigner, share_state) = (keys.quorum.cosigner(), &keys.share_state);
+        let (me, epoch) = (cosigner.me(), Some(share_state.epoch()));
         let mut reported = share_state.presence().reported();
-        reported.retain(|member, _| core.is_member_online(member));
+        reported.retain(|member, _| cosigner.is_member_online(member));
         // Members send no wallet status to a member that has left, which would look as if they had no share.
         let unlisted_by = reported.values().filter(|report| report.epoch.is_none()).count();
         let is_removed = share_state.is_out()
@@ -152,15 +152,15 @@ impl Members {
     }
 
     fn refusals_of_others(&self, keys: &Keys) -> BTreeMap<MemberId, Unready> {
-        let (core, share_state) = (keys.quorum.core(), &keys.share_state);
-        let (suspending, frozen) = (share_state.suspended_by(&core.me()), frozen_members(keys));
+        let (cosigner, share_state) = (keys.quorum.cosigner(), &keys.share_state);
+        let (suspending, frozen) = (share_state.suspended_by(&cosigner.me()), frozen_members(keys));
         let failed = failed_disks(share_state);
         let refuses = |cause: String, lacks| Unready::new(MemberState::Refuses, cause).lacking(lacks);
         let refusal = |member: &MemberId| {
             if self.is_removed {
                 return Some(Unready::new(MemberState::Ahead, "it goes on without this member"));
             }
-            if !core.is_member_online(member) {
+            if !cosigner.is_member_online(member) {
                 return None;
             }
             match self.reported.get(member) {
@@ -188,7 +188,7 @@ impl Members {
     }
 
     fn other(&self, Keys { quorum, share_state }: &Keys, member: &MemberId) -> Option<Unready> {
-        let (name, is_online) = (peer_name(member), quorum.core().is_member_online(member));
+        let (name, is_online) = (peer_name(member), quorum.cosigner().is_member_online(member));
         let step = if is_online {
             format!("Ask the operator of {name} to check that node, which names the next step.")
         } else if usize::from(share_state.threshold()) == share_state.members().len() {
@@ -229,7 +229,7 @@ impl Members {
     }
 
     fn own_refusal(&self, Keys { quorum, share_state }: &Keys, failure: Option<&WriteFailure>) -> Option<Unready> {
-        let (me, wallet) = (quorum.core().me(), share_state.name());
+        let (me, wallet) = (quorum.cosigner().me(), share_state.name());
         let refuses = |cause: String| Unready::new(MemberState::Refuses, cause);
         let behind = |cause: String| {
             let unready = Unready::new(MemberState::Behind, cause);
@@ -273,7 +273,7 @@ impl Members {
         // Members that have all missed the same epoch still sign with each other.
         let partners = self.reported.keys().filter(|member| !self.unready.contains_key(member)).count();
         let is_stuck = self.is_behind && (partners + 1 < usize::from(share_state.threshold()) || awaited.is_some());
-        let unready = match share_state.own_refusal(&me).filter(|refusal| *refusal != Refusal::NotCompared) {
+        let unready = match share_state.own_refusal().filter(|refusal| *refusal != Refusal::NotCompared) {
             Some(refusal @ Refusal::Restored) if !share_state.is_forced() => refuses(format!(
                 "{refusal}. If they are lost too, run restorewallet with force, or for a backup folder keyless-cli -setup restore force"
             )),
@@ -327,7 +327,7 @@ pub(crate) fn has_share(share_state: &EpochState, member: &MemberId) -> bool {
 
 /// Whether the tip fails the policy's `max_tip_age`.
 fn has_old_tip(Keys { quorum, share_state }: &Keys) -> bool {
-    let (chain, policy) = (quorum.core().chain(), share_state.enforcer().policy().policy);
+    let (chain, policy) = (quorum.cosigner().chain(), share_state.enforcer().policy().policy);
     policy.and_then(|policy| policy.max_tip_age_seconds).is_some_and(|oldest| {
         let tip = chain.block_facts(&chain.tip().hash).filter(|_| !chain.is_initial_block_download());
         tip.is_none_or(|tip| chain.now().saturating_sub(u64::from(tip.time)) > oldest)

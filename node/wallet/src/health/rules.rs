@@ -15,8 +15,8 @@ const CHANGE_IT: &str = "Change the rule with setsigningpolicy.";
 pub(super) fn reasons(Keys { quorum, share_state }: &Keys, members: &Members) -> Vec<HealthReason> {
     let held_up = |rule: &Rule, approvers: &[MemberId]| {
         let is_away = |member: &MemberId| {
-            *member != quorum.core().me()
-                && (members.is_unable_to_approve(member) || !quorum.core().is_member_online(member))
+            *member != quorum.cosigner().me()
+                && (members.is_unable_to_approve(member) || !quorum.cosigner().is_member_online(member))
         };
         let away = Vec::from_iter(approvers.iter().copied().filter(is_away));
         let predicate = format!("needs the approval of {}, who cannot give it now", names(&away));

@@ -323,7 +323,7 @@ impl Importer {
         call: Option<&[&DescriptorRequest]>,
     ) -> Result<(), ImportError> {
         let keys = self.quorum.keys().ok_or(ImportError::NoQuorum)?;
-        let (cosigner, share_state, started) = (keys.quorum.core(), &keys.share_state, self.chain.now());
+        let (cosigner, share_state, started) = (keys.quorum.cosigner(), &keys.share_state, self.chain.now());
         let request = key_import::public_part(cosigner.me(), &secrets, records.clone()).id();
         match (key_import::import(cosigner.resharing(), share_state, secrets, records).await, call) {
             (Ok(()), Some(_)) => {

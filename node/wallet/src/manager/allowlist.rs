@@ -66,7 +66,7 @@ pub(crate) struct Allowlist<'a> {
 
 impl Allowlist<'_> {
     fn networked(&self) -> Result<(&Arc<Cosigner>, &cosigners::Network), AllowlistError> {
-        self.member.core().zip(self.member.network()).ok_or(AllowlistError::NoNetwork)
+        self.member.cosigner().zip(self.member.network()).ok_or(AllowlistError::NoNetwork)
     }
 
     /// The network starts with one address for each co-signer, and a setup code may have more.

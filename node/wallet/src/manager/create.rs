@@ -178,7 +178,7 @@ impl Creator<'_> {
 
     /// This node's co-signer, if the wallet is to belong to a quorum of nodes.
     fn networked(&self, request: &CreateWallet) -> Option<&Arc<Cosigner>> {
-        self.member.core().filter(|_| !self.has_no_quorum(request) && self.member.is_networked())
+        self.member.cosigner().filter(|_| !self.has_no_quorum(request) && self.member.is_networked())
     }
 
     /// Creates a wallet of several nodes, or takes the same one that another member creates meanwhile.
@@ -330,7 +330,7 @@ impl Creator<'_> {
             ));
         }
         if let Some(keys) = loaded.keys()
-            && let Some(leavers) = Leavers::among(keys.quorum.core().shares(), keys.share_state.members())
+            && let Some(leavers) = Leavers::among(keys.quorum.cosigner().shares(), keys.share_state.members())
         {
             warnings.push(format!("Former or suspended members hold shares of this wallet: {leavers}"));
         }

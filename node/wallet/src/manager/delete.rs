@@ -86,7 +86,7 @@ impl ShareDeletion<'_> {
     /// `deleteshare`. Returns the path of the saved audit log, and warnings that concern the remaining members. If
     /// other operators must approve, the call fails and the departure continues by itself.
     pub(crate) async fn delete(&self, name: &str, force: bool) -> Result<(Option<PathBuf>, Vec<String>), DeleteError> {
-        let Some(cosigner) = self.member.core().filter(|_| !force) else { return self.attempt(name, force).await };
+        let Some(cosigner) = self.member.cosigner().filter(|_| !force) else { return self.attempt(name, force).await };
         let repeated = change::repeated(cosigner.tracking(), name, |goal| matches!(goal, Goal::Leave(_))).await;
         let _alone = match repeated.map_err(DeleteError::Quorum)? {
             Repeated::Done(warnings) => return Ok((None, warnings)),
@@ -136,7 +136,7 @@ impl ShareDeletion<'_> {
 
     async fn attempt(&self, name: &str, force: bool) -> Result<(Option<PathBuf>, Vec<String>), DeleteError> {
         let Some(loaded) = self.registry.get(name) else {
-            if force && self.member.core().is_some_and(|cosigner| keygen::give_up(cosigner.shares(), name)) {
+            if force && self.member.cosigner().is_some_and(|cosigner| keygen::give_up(cosigner.shares(), name)) {
                 tracing::warn!(wallet = name, "a share is erased whose wallet was never finished");
                 return Ok((None, Vec::new()));
             }
@@ -147,10 +147,10 @@ impl ShareDeletion<'_> {
         let mut warnings = Vec::new();
         let is_out = !force && Self::leave(&keys, &mut warnings).await?;
         let wallet = keys.share_state.wallet();
-        if !force && !is_out && keys.quorum.core().state(&wallet).is_some() {
+        if !force && !is_out && keys.quorum.cosigner().state(&wallet).is_some() {
             return Err(DeleteError::Deferred { warnings });
         }
-        let cosigner = Arc::clone(keys.quorum.core());
+        let cosigner = Arc::clone(keys.quorum.cosigner());
         if force
             && !keys.share_state.is_out()
             && !reshare::others_can_sign(cosigner.transport(), &keys.share_state).await
@@ -199,7 +199,7 @@ impl ShareDeletion<'_> {
         if matches!(keys.quorum, Quorum::Embedded(_)) {
             return Err(DeleteError::Embedded);
         }
-        let cosigner = keys.quorum.core();
+        let cosigner = keys.quorum.cosigner();
         let share_state = cosigner.state(&keys.share_state.wallet()).unwrap_or_else(|| Arc::clone(&keys.share_state));
         let public = share_state.public();
         let others_can_sign = async || reshare::others_can_sign(cosigner.transport(), &share_state).await;

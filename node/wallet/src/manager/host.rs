@@ -88,7 +88,7 @@ impl Host for WalletManager {
 
     async fn wallet_created(&self, share_state: &Arc<EpochState>) {
         let name = share_state.name().to_owned();
-        let Some(cosigner) = self.member.core() else { return };
+        let Some(cosigner) = self.member.cosigner() else { return };
         let Ok(reservation) = self.registry.reserve(&name) else {
             // The operation that reserved the wallet name may have looked for the share just before it arrived.
             if joins::is_unfinished(share_state.db()).unwrap_or(false) {
@@ -144,7 +144,7 @@ impl Host for WalletManager {
         let offered = if let Some(loaded) = self.registry.by_id(share_state.wallet()) {
             loaded.broadcaster.offer_relayed(transaction)
         } else {
-            let Some(cosigner) = self.member.core() else { return Some(Awaited::Facts) };
+            let Some(cosigner) = self.member.cosigner() else { return Some(Awaited::Facts) };
             let verdict = MemberView::unloaded(cosigner, share_state).verdict(transaction, Initiator::Member);
             broadcast::submit(self.node.chain.as_ref(), transaction, verdict, true)
         };
@@ -155,7 +155,7 @@ impl Host for WalletManager {
     }
 
     fn is_withdrawn(&self, share_state: &EpochState, transaction: &Transaction) -> bool {
-        let verdict = match (self.registry.by_id(share_state.wallet()), self.member.core()) {
+        let verdict = match (self.registry.by_id(share_state.wallet()), self.member.cosigner()) {
             (Some(loaded), _) => loaded.broadcaster.verdict(&loaded.wallet(), transaction, Initiator::Member),
             (None, Some(cosigner)) => {
                 MemberView::unloaded(cosigner, share_state).verdict(transaction, Initiator::Member)
@@ -194,7 +194,7 @@ impl Host for WalletManager {
     fn facts_received(&self, wallet: WalletId) {
         if let Some(loaded) = self.registry.by_id(wallet) {
             loaded.replicator.wake();
-        } else if let Some(cosigner) = self.member.core()
+        } else if let Some(cosigner) = self.member.cosigner()
             && let Some(share_state) = cosigner.state(&wallet)
         {
             gossip::retry_after_facts(cosigner.gossip(), cosigner.deferred(), &share_state);

@@ -329,7 +329,7 @@ impl Loader<'_> {
         warnings: &mut Vec<String>,
     ) -> Result<Option<Keys>, LoadError> {
         if !dir.join("identity").is_file() {
-            let Some(cosigner) = self.member.core() else {
+            let Some(cosigner) = self.member.cosigner() else {
                 return if self.member.may_hold_share(dir) { Err(LoadError::NoNetwork) } else { Ok(None) };
             };
             let share_state = self.open_share(cosigner, name, dir, warnings).await?;
@@ -553,13 +553,13 @@ impl Loader<'_> {
         let name = reservation.name.as_str();
         let wallet = self.registry.remove(name).ok_or(UnloadError::NotLoaded)?;
         // A change that has removed this member unloads the wallet itself, and is about to be recorded as done.
-        if let Some(cosigner) = self.member.core().filter(|cosigner| cosigner.state_by_name(name).is_some()) {
+        if let Some(cosigner) = self.member.cosigner().filter(|cosigner| cosigner.state_by_name(name).is_some()) {
             cosigner.changes().fail_wallet(name, "the wallet was unloaded");
         }
         // No timeout is needed: no new payment can start, and each running one has its own deadlines.
         wallet.close(&self.node.options.location(name), Duration::MAX).await;
         // The share stays open and co-signs, but the operator may now copy or remove its files.
-        if let Some(share_state) = self.member.core().and_then(|cosigner| cosigner.state_by_name(name)) {
+        if let Some(share_state) = self.member.cosigner().and_then(|cosigner| cosigner.state_by_name(name)) {
             if let Err(error) = share_state.db().wait_for_compaction() {
                 tracing::warn!(wallet = name, %error, "the files of the unloaded wallet may still change");
             }

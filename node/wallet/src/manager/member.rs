@@ -115,7 +115,7 @@ impl LocalMember {
     }
 
     /// This node's co-signer, if it has one.
-    pub(crate) fn core(&self) -> Option<&Arc<Cosigner>> {
+    pub(crate) fn cosigner(&self) -> Option<&Arc<Cosigner>> {
         self.current().cosigner.get()
     }
 
@@ -191,12 +191,12 @@ impl LocalMember {
 
     /// The current co-signer allow-list, excluding this node.
     pub(crate) fn allowed(&self) -> BTreeSet<MemberId> {
-        self.core().map(|cosigner| cosigner.membership().cosigners).unwrap_or_default()
+        self.cosigner().map(|cosigner| cosigner.membership().cosigners).unwrap_or_default()
     }
 
     /// Closes the share of an unloaded wallet that the operator has moved to this name, or removed from it.
     pub(crate) async fn make_way(&self, name: &str) {
-        if let Some(cosigner) = self.core() {
+        if let Some(cosigner) = self.cosigner() {
             displaced::make_way(cosigner.share_changes(), name, &self.options.wallet_dir(name)).await;
         }
     }
@@ -205,7 +205,7 @@ impl LocalMember {
     /// checking that none exists is not enough. The name itself is reserved too, because a share of that name would hide
     /// the directory.
     pub(crate) fn reserve_directory(&self, name: &str) -> Result<Vec<Lock>, DirectoryReserved> {
-        let Some(cosigner) = self.core() else { return Ok(Vec::new()) };
+        let Some(cosigner) = self.cosigner() else { return Ok(Vec::new()) };
         let dir = resolved(&self.options.wallet_dir(name));
         let below = dir.strip_prefix(resolved(self.options.wallets_dir())).ok().and_then(Path::to_str);
         let names = below.filter(|below| *below != name).into_iter().chain([name]);

@@ -187,7 +187,7 @@ impl Migrator<'_> {
         let name = reservation.name.as_str();
         let location = self.loader.node.options.location(name);
         let is_pending = || location.has_own_data() && !location.has_wallet();
-        if let Some(cosigner) = self.loader.member.core().filter(|_| is_pending()) {
+        if let Some(cosigner) = self.loader.member.cosigner().filter(|_| is_pending()) {
             keygen::resolve_pending(cosigner.key_generation()).await;
             if is_pending() {
                 return Err(MigrateError::KeyGenerationPending);

@@ -58,7 +58,7 @@ impl ShareRepair<'_> {
         let lost = lost
             .filter(|lost| !lost.is_empty())
             .map(|lost| parse_member(lost).ok_or_else(|| RepairError::InvalidPeerId(lost.to_owned())));
-        let cosigner = self.member.core().ok_or(RepairError::NoCosigners)?;
+        let cosigner = self.member.cosigner().ok_or(RepairError::NoCosigners)?;
         let goal =
             Goal::Repair { lost: lost.transpose()?, fingerprint: fingerprint.map(parse_fingerprint).transpose()? };
         self.member.make_way(name).await;

@@ -170,7 +170,7 @@ impl Restorer<'_> {
             archive::remove_failed(dir).await;
         }
         if location.is_taken() {
-            let here = self.member.core().and_then(|cosigner| cosigner.state_by_name(name));
+            let here = self.member.cosigner().and_then(|cosigner| cosigner.state_by_name(name));
             if let Some(waiting) = here.filter(|share| request.force && share.is_unconfirmed()) {
                 drop((directory, reservation));
                 return self.force_activate(waiting, request).await;
@@ -221,7 +221,7 @@ impl Restorer<'_> {
         check_passphrase(dir, &share, request)?;
         forfeit_addresses(&share.db).map_err(|error| unusable(dir, ArchiveError::from(error)))?;
         let (wallet, is_own) = (share.keys.wallet, share.member.0 == self.member.identity().public_key());
-        let mut loaded = if is_own && (self.member.core().is_some() || !self.member.has_new_identity()) {
+        let mut loaded = if is_own && (self.member.cosigner().is_some() || !self.member.has_new_identity()) {
             self.restore_own(dir, share, reservation, request).await?
         } else {
             self.become_member(dir, share, reservation, request).await?
@@ -274,7 +274,7 @@ impl Restorer<'_> {
     ) -> Result<LoadOutcome, RestoreError> {
         let loaded = self.loader.load_reserved(reservation).await.and_then(|loaded| loaded.ok_or(LoadError::NoShare));
         if loaded.is_err()
-            && let (Some(cosigner), Some(wallet)) = (self.member.core(), wallet)
+            && let (Some(cosigner), Some(wallet)) = (self.member.cosigner(), wallet)
         {
             cosigner.release(wallet).await;
         }
@@ -289,7 +289,7 @@ impl Restorer<'_> {
         reservation: &NameReservation<'_>,
         request: &RestoreWallet,
     ) -> Result<LoadOutcome, RestoreError> {
-        let (cosigner, wallet) = (self.member.core().ok_or(LoadError::NoNetwork)?, share.keys.wallet);
+        let (cosigner, wallet) = (self.member.cosigner().ok_or(LoadError::NoNetwork)?, share.keys.wallet);
         let replaced = Replaced::close(cosigner, self.registry, wallet).await.map_err(|cause| unusable(dir, cause))?;
         let outdated = if replaced.is_some() || request.force { Outdated::Refuse } else { self.outdated };
         let mut loaded = match self.activate(dir, share, request, outdated).await {
@@ -313,7 +313,7 @@ impl Restorer<'_> {
         request: &RestoreWallet,
         outdated: Outdated,
     ) -> Result<(), RestoreError> {
-        let cosigner = self.member.core().ok_or(LoadError::NoNetwork)?;
+        let cosigner = self.member.cosigner().ok_or(LoadError::NoNetwork)?;
         let wallet = share.keys.wallet;
         let unconfirmed = match restore::admit(cosigner.transport(), &share.keys, &request.name, request.force).await {
             Err(_) if outdated == Outdated::Keep => true,
@@ -344,7 +344,7 @@ impl Restorer<'_> {
         drop(waiting);
         let dir = dir.as_path();
 
-        let cosigner = self.member.core().ok_or(LoadError::NoNetwork)?;
+        let cosigner = self.member.cosigner().ok_or(LoadError::NoNetwork)?;
         let identify = async |unpacked: &Path| {
             let share = UnpackedShare::open(unpacked).map_err(|error| unusable(dir, error))?;
             check_passphrase(dir, &share, request).map(|()| (share.member, share.keys.statement()))
@@ -388,7 +388,7 @@ impl Restorer<'_> {
     }
 
     fn is_unconfirmed(&self, wallet: &WalletId) -> bool {
-        self.member.core().and_then(|cosigner| cosigner.state(wallet)).is_some_and(|share| share.is_unconfirmed())
+        self.member.cosigner().and_then(|cosigner| cosigner.state(wallet)).is_some_and(|share| share.is_unconfirmed())
     }
 
     /// Makes this node the member that owns the share, and loads the wallet unless the co-signer port is closed.
@@ -429,7 +429,7 @@ impl Restorer<'_> {
         let mut warnings =
             vec![format!("This node is now member {}. Never run its old machine again", peer_name(&member))];
         warnings.extend(rejoined.err().map(|error| format!("The co-signer port could not be opened again: {error}")));
-        let mut loaded = if self.member.core().is_some() {
+        let mut loaded = if self.member.cosigner().is_some() {
             drop(changing);
             let loaded = self.load_restored(reservation, Some(wallet)).await?;
             let deadline = Instant::now() + CONFIRMATION_TIMEOUT;
@@ -457,8 +457,10 @@ impl Restorer<'_> {
         if self.member.allowed().contains(member) {
             return Err(RestoreError::MemberIsOtherNode { theirs });
         }
-        let is_active =
-            self.member.core().is_some_and(|cosigner| !cosigner.states().is_empty() || !cosigner.sessions().is_empty());
+        let is_active = self
+            .member
+            .cosigner()
+            .is_some_and(|cosigner| !cosigner.states().is_empty() || !cosigner.sessions().is_empty());
         let names = self.options.roots().directories().into_iter().chain(names::list(self.options.wallets_dir()));
         let mut dirs = names.map(|name| self.options.wallet_dir(&name));
         let is_bound = |dir: &PathBuf| {

@@ -78,7 +78,7 @@ impl BackupVerifier<'_> {
             Err(error) => return Ok(invalid(&error)),
         };
         let staleness = async || {
-            let cosigner = self.member.core()?;
+            let cosigner = self.member.cosigner()?;
             // A stale local share is no evidence of the quorum's current epoch.
             let here =
                 cosigner.state(&share.keys.wallet).filter(|share_state| share_state.later().later_epoch().is_none());
@@ -114,7 +114,7 @@ impl BackupVerifier<'_> {
     /// Records a valid backup for `getquoruminfo`, if it is of this member's own current share.
     fn record(&self, share: &UnpackedShare) -> Result<(), state::StateError> {
         let loaded = self.registry.by_id(share.keys.wallet).and_then(|wallet| wallet.keys());
-        let own = loaded.map(|keys| keys.share_state).or_else(|| self.member.core()?.state(&share.keys.wallet));
+        let own = loaded.map(|keys| keys.share_state).or_else(|| self.member.cosigner()?.state(&share.keys.wallet));
         let is_same = |own: &Arc<EpochState>| {
             own.index_of(&share.member) == Some(own.me()) && own.public().statement() == share.keys.statement()
         };

@@ -2,7 +2,7 @@
 
 use keyless_cosigner::session::table::SessionInfo;
 use keyless_signer::lifecycle::Event;
-use keyless_signer::wire::course::Ending;
+use keyless_signer::wire::request_facts::Ending;
 use tss_wallet::SessionId;
 
 use crate::database::DatabaseError;
@@ -14,7 +14,7 @@ use crate::signer::Signer;
 
 /// Aborts the session, payment or request with this id. Returns false if nothing matches.
 pub(crate) fn abort(table: &PaymentTable, signer: &Signer, keys: &Keys, id: SessionId) -> Result<bool, DatabaseError> {
-    let cosigner = keys.quorum.core();
+    let cosigner = keys.quorum.cosigner();
     let sessions =
         || cosigner.sessions().into_iter().filter(|session| session.wallet == Some(keys.share_state.wallet()));
     let belongs = |session: &SessionInfo, payment: &StoredPayment| {

@@ -15,8 +15,8 @@ use keyless_cosigner::protocol::signing::tracker::Owner;
 use keyless_cosigner::wire::idempotency::unsigned_txid;
 use keyless_signer::lifecycle::{Event, State};
 use keyless_signer::records::record;
-use keyless_signer::wire::course::Ending;
 use keyless_signer::wire::refusal::Refusal;
+use keyless_signer::wire::request_facts::Ending;
 use tss_wallet::wallet::record::TxRecord;
 
 use crate::broadcast::Broadcaster;
@@ -117,7 +117,7 @@ impl Attempts<'_> {
                 |error: &PaymentError| error.contested_coin().is_some() || error.is_key_leased_elsewhere();
             let ending = error.as_ref().and_then(|error| ending_of(&keys, error));
             // Closing stops the sessions as an abort does, and makes other members look absent.
-            let is_closing = self.ledger.is_closed() || keys.quorum.core().is_stopping();
+            let is_closing = self.ledger.is_closed() || keys.quorum.cosigner().is_stopping();
             if is_closing && self.payment.state().is_waiting() && matches!(ending, None | Some(Ending::Aborted)) {
                 return Err(WaitError::Interrupted { session }.into());
             }
@@ -141,7 +141,7 @@ impl Attempts<'_> {
                     tracing::info!(wallet = self.ledger.name(), %session, %error, "a payment still waits");
                     missing = missing_of(&error).unwrap_or(missing);
                     if let PaymentError::Signing(SigningError::Quorum(error)) = &error {
-                        self.publish_obstacle(&keys, &obstacle::behind(keys.quorum.core().me(), error));
+                        self.publish_obstacle(&keys, &obstacle::behind(keys.quorum.cosigner().me(), error));
                     }
                     // Between attempts it has no session by which it could be seen or aborted.
                     failed = self.payment.edit(|payment| payment.is_listed = true).err().map(PaymentError::from);
@@ -182,7 +182,7 @@ impl Attempts<'_> {
 
     fn publish_obstacle(&self, keys: &Keys, missing: &[Missing]) {
         if let Some(request) = self.request().filter(|_| !missing.is_empty()) {
-            obstacle::publish(keys.quorum.core().publishing(), &keys.share_state, &request, missing);
+            obstacle::publish(keys.quorum.cosigner().publishing(), &keys.share_state, &request, missing);
         }
     }
 
@@ -207,7 +207,7 @@ impl Attempts<'_> {
         })?;
         let Some((request, _)) = given_up else { return Ok(false) };
         let ended = State::Ended(failure(error));
-        requests::publish_state(keys.quorum.core().publishing(), &keys.share_state, &request, &ended);
+        requests::publish_state(keys.quorum.cosigner().publishing(), &keys.share_state, &request, &ended);
         Ok(true)
     }
 
@@ -257,7 +257,7 @@ impl Attempts<'_> {
         replaces: &[Txid],
     ) -> Option<PaymentError> {
         // After a restore from a backup, only the other members remember that the payment has ended.
-        let (request, me) = (self.request()?, keys.quorum.core().me());
+        let (request, me) = (self.request()?, keys.quorum.cosigner().me());
         let published = record::payment_of(&keys.share_state, &request, &me);
         let endings = [
             published.and_then(|record| record.state.ending().cloned()),
@@ -319,9 +319,9 @@ fn missing_of(error: &PaymentError) -> Option<MissingList> {
 fn lacking_members(Keys { share_state, quorum }: &Keys) -> Vec<Missing> {
     let locked = || share_state.is_locked().then_some(Refusal::Locked);
     if let Some(refusal) = share_state.check_not_frozen().err().or_else(locked) {
-        return vec![Missing::refused(quorum.core().me(), &refusal)];
+        return vec![Missing::refused(quorum.cosigner().me(), &refusal)];
     }
-    let offline = Vec::from_iter(share_state.others().filter(|member| !quorum.core().is_member_online(member)));
+    let offline = Vec::from_iter(share_state.others().filter(|member| !quorum.cosigner().is_member_online(member)));
     let are_too_few = share_state.members().len() - offline.len() < usize::from(share_state.threshold());
     offline.into_iter().filter(|_| are_too_few).map(Missing::silent).collect()
 }

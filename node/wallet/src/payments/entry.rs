@@ -6,7 +6,7 @@
 use bitcoin::Txid;
 use keyless_rpc::caller::{Delivery, Reply};
 use keyless_signer::lifecycle::State;
-use keyless_signer::wire::course::BlockingCall;
+use keyless_signer::wire::request_facts::BlockingCall;
 use tss_wallet::SessionId;
 
 use crate::failure::Failure;

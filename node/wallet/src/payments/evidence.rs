@@ -1,8 +1,8 @@
 //! The entries of a call's history: what this member has found of earlier attempts at the same payment, and who says so.
 
 use bitcoin::{OutPoint, Txid};
-use keyless_signer::wire::course::{CutOffCall, Ending};
 use keyless_signer::wire::idempotency::PaymentClaim;
+use keyless_signer::wire::request_facts::{CutOffCall, Ending};
 use tss_wallet::invoice::{Invoice, InvoiceHistory};
 use tss_wallet::{MemberId, SessionId};
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use bitcoin::{Amount, OutPoint};
 use keyless_cosigner::protocol::gossip::payments::latest_coins;
 use keyless_cosigner::protocol::requests::listing;
-use keyless_signer::wire::course::Matter;
+use keyless_signer::wire::request_facts::RequestKind;
 
 use crate::ledger::SharedLedger;
 use crate::payments::table::PaymentTable;
@@ -20,15 +20,16 @@ pub(crate) fn held_by_others(
     now: u64,
 ) -> (BTreeSet<OutPoint>, Amount) {
     let suspended = share_state.suspended();
-    let waiting = listing::waiting_payments(quorum.core().peers(), share_state, now).into_iter().filter(|record| {
+    let waiting = listing::waiting_payments(quorum.cosigner().peers(), share_state, now).into_iter().filter(|record| {
         share_state.index_of(&record.asker).is_some_and(|index| index != share_state.me())
             && !suspended.contains(&record.asker)
     });
     let (mut held, mut unnamed) = (BTreeSet::new(), Amount::ZERO);
     let add = |sum: Amount, amount: Amount| Amount::MAX_MONEY.min(sum + amount);
     for record in waiting {
-        let Matter::Payment { txid, recipients, fee } = record.matter else { continue };
-        let asked = share_state.enforcer().approval(&record.id).and_then(|(question, _)| question.version());
+        let RequestKind::Payment { txid, recipients, fee } = record.kind else { continue };
+        let asked =
+            share_state.enforcer().question_with_askers(&record.id).and_then(|(question, _)| question.version());
         let coins = asked.map_or(record.inputs, |version| version.inputs);
         let wallet = ledger.lock();
         if coins.is_empty() || versions::settlement(&wallet, &record.state, Some(txid), &coins).is_some() {

@@ -46,7 +46,7 @@ impl Sources<'_> {
         let mut history = History::new(self.call.invoice());
         let relatives =
             Vec::from_iter(self.payer.lineage.relatives(self.keys).into_iter().map(|other| other.share_state));
-        let cx = self.keys.quorum.core().publishing();
+        let cx = self.keys.quorum.cosigner().publishing();
         for cut_off in requests::calls_elsewhere(cx, &self.keys.share_state, &relatives, &history.invoice().digest()) {
             // A program may have another user name on each member, so only the arguments count.
             if self.call.has_arguments(cut_off.arguments) {
@@ -178,7 +178,7 @@ impl Sources<'_> {
             let in_ledger = |coins: &[OutPoint]| {
                 relative.ledger.iter().flat_map(|ledger| current::payments_from(&ledger.lock(), &keys, coins)).collect()
             };
-            let cx = quorum.core().key_leases();
+            let cx = quorum.cosigner().key_leases();
             let found = treasury_keys::uses_in(cx, share_state, &keys.share_state, digest(key), patience, &in_ledger);
             for mut used in found.await? {
                 if used.wallet == keys.share_state.wallet() {
@@ -194,7 +194,7 @@ impl Sources<'_> {
             uses.push((Some(member), KeyUse { is_certain, ..used.clone() }));
         }
         if !only_payments
-            && let Some(members) = treasury_keys::silent_holders(quorum.core().key_leases(), share_state, lease)
+            && let Some(members) = treasury_keys::silent_holders(quorum.cosigner().key_leases(), share_state, lease)
         {
             history.add_without_rows(Evidence::SilentHolders(members));
         }

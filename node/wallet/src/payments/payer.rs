@@ -116,7 +116,7 @@ impl Payer {
 
     fn abort_approval_waits(&self) {
         let Some(keys) = self.quorum.keys() else { return };
-        let cosigner = keys.quorum.core();
+        let cosigner = keys.quorum.cosigner();
         let awaits_approval = |session: &SessionInfo| {
             session.wallet == Some(keys.share_state.wallet())
                 && session.coordinator == cosigner.me()
@@ -470,7 +470,7 @@ impl Payer {
         let version = version_of(&self.ledger.lock(), tx);
         self.quorum
             .keys()
-            .is_some_and(|keys| may_pay_twice(&keys.quorum.core().signer(), &keys.share_state, None, &version))
+            .is_some_and(|keys| may_pay_twice(&keys.quorum.cosigner().signer(), &keys.share_state, None, &version))
     }
 
     fn unsigned(&self, tx: &Transaction, coins: Vec<TxOut>, note: &LedgerNote) -> Unsigned {

@@ -92,9 +92,10 @@ async fn attempt(
     let Some(key) = terms.idempotency_key else { return sign().await };
     // The caller may have retried on another member while this one was down.
     let (keys, approval) = (keys()?, Duration::from_secs(terms.approval_seconds));
-    let lease =
-        idempotency::lease(keys.quorum.core().key_leases(), &keys.share_state, key, approval, &|| payment.must_stop())
-            .await?;
+    let lease = idempotency::lease(keys.quorum.cosigner().key_leases(), &keys.share_state, key, approval, &|| {
+        payment.must_stop()
+    })
+    .await?;
     // The call is gone, but its transaction shows whether it named a change address.
     let mut request = SpendRequest::default();
     let mut scripts = unsigned.tx.output.iter().map(|output| &output.script_pubkey);

@@ -11,7 +11,7 @@ use keyless_cosigner::protocol::idempotency::{self, KeyLease};
 use keyless_rpc::caller::Reply;
 use keyless_rpc::wallet::backend::{FeeReason, SendNote, Sent, SpendRequest};
 use keyless_signer::schema::approval::{OPEN_SECONDS, OPEN_SECONDS_UNATTENDED};
-use keyless_signer::wire::course::Ending;
+use keyless_signer::wire::request_facts::Ending;
 use tss_wallet::SessionId;
 
 use crate::chain_sync::ChainSync;
@@ -88,7 +88,7 @@ impl Sending<'_> {
         }
         let approval = Duration::from_secs(if note.detached { OPEN_SECONDS_UNATTENDED } else { OPEN_SECONDS });
         let must_stop = || self.payment.must_stop();
-        let cx = keys.quorum.core().key_leases();
+        let cx = keys.quorum.cosigner().key_leases();
         let mut lease = idempotency::lease(cx, &keys.share_state, key, approval, &must_stop).await?;
         let mut attempts = 0;
         loop {

@@ -12,7 +12,7 @@ use keyless_cosigner::protocol::requests;
 use keyless_cosigner::session::table::CONCURRENT_SIGNATURES;
 use keyless_rpc::caller::{Delivery, Reply};
 use keyless_signer::lifecycle::{Event, State};
-use keyless_signer::wire::course::{BlockingCalls, Ending};
+use keyless_signer::wire::request_facts::{BlockingCalls, Ending};
 use parking_lot::Mutex;
 use tss_wallet::SessionId;
 use tss_wallet::store::{Batch, Sync};
@@ -78,7 +78,7 @@ impl PaymentTable {
             entries.push(entry);
         }
         entries.iter().for_each(|entry| self.publish_call(&entries, &entry.payment.call));
-        requests::end_orphans(keys.quorum.core().publishing(), &keys.share_state, |record| {
+        requests::end_orphans(keys.quorum.cosigner().publishing(), &keys.share_state, |record| {
             waiting.contains(&record.id)
         });
         self.prune(&mut entries);
@@ -92,7 +92,7 @@ impl PaymentTable {
             let entries = self.entries.lock();
             let is_held =
                 |id| entries.iter().flat_map(|entry| &entry.payment.request).any(|(request, _)| *request == id);
-            requests::end_orphans(keys.quorum.core().publishing(), &keys.share_state, |record| {
+            requests::end_orphans(keys.quorum.cosigner().publishing(), &keys.share_state, |record| {
                 !record.is_stored || is_held(record.id)
             });
         }
@@ -277,7 +277,7 @@ impl PaymentTable {
 
     fn publish(&self, payment: &StoredPayment) {
         if let Some(((request, _), keys)) = payment.request.as_ref().zip(self.quorum.keys()) {
-            requests::publish_state(keys.quorum.core().publishing(), &keys.share_state, request, &payment.state);
+            requests::publish_state(keys.quorum.cosigner().publishing(), &keys.share_state, request, &payment.state);
         }
     }
 
@@ -292,7 +292,7 @@ impl PaymentTable {
             Some((other.arguments, blocking))
         });
         let calls = BlockingCalls::of_list(calls.collect());
-        requests::publish_calls(keys.quorum.core().publishing(), &keys.share_state, &digest, calls);
+        requests::publish_calls(keys.quorum.cosigner().publishing(), &keys.share_state, &digest, calls);
     }
 
     /// Lets the ledger decide the stopped payments that others may have completed.

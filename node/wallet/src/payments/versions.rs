@@ -7,7 +7,7 @@ use bitcoin::{Amount, OutPoint, Script, Transaction, Txid};
 use keyless_cosigner::wire::idempotency::unsigned_txid;
 use keyless_rpc::wallet::backend::{PaymentOutcome, PaymentVersion};
 use keyless_signer::lifecycle::{Event, State};
-use keyless_signer::wire::course::{Ending, Version};
+use keyless_signer::wire::request_facts::{Ending, Version};
 use tss_wallet::wallet::Wallet;
 use tss_wallet::wallet::ledger::Ledger;
 use tss_wallet::wallet::record::TxRecord;

@@ -105,7 +105,7 @@ impl Confirmations<'_> {
     fn read(&self, script: &Script) -> Result<Option<LabelConfirmation>, DatabaseError> {
         let Some(keys) = self.0.parts.quorum.keys() else { return Ok(None) };
         let versions = keys.share_state.facts().versions(Topic::LABEL_CONFIRMATION, script.as_bytes())?;
-        let own = versions.iter().find(|fact| fact.author == keys.quorum.core().me());
+        let own = versions.iter().find(|fact| fact.author == keys.quorum.cosigner().me());
         Ok(own.map(|fact| decode(fact).unwrap_or_default()))
     }
 
@@ -113,7 +113,7 @@ impl Confirmations<'_> {
         let Some(keys) = self.0.parts.quorum.keys() else { return Ok(()) };
         let value = Some(postcard::to_allocvec(record)?);
         Ok(publish(
-            keys.quorum.core().publishing(),
+            keys.quorum.cosigner().publishing(),
             &keys.share_state,
             Topic::LABEL_CONFIRMATION,
             script.as_bytes(),

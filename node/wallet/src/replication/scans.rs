@@ -42,11 +42,11 @@ pub(super) fn compare(step: &mut Step<'_>) -> Result<()> {
         step.wallet.close_missing(&report.missing.complement(report.height))?;
     }
     let own = report_of(step.wallet)?;
-    let is_news = published.is_none_or(|before| {
+    let must_publish = published.is_none_or(|before| {
         let mut wanted = others.iter().flat_map(|report| report.missing.ranges()).map(|range| *range.end());
         before.imports != imports
             || before.missing != own.missing
             || wanted.any(|height| before.height < height && height <= own.height)
     });
-    if is_news { step.publish(key, Some(&own), Precedence::Default) } else { Ok(()) }
+    if must_publish { step.publish(key, Some(&own), Precedence::Default) } else { Ok(()) }
 }

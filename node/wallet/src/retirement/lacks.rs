@@ -53,7 +53,8 @@ pub(super) fn of_share(Keys { share_state: old, quorum }: &Keys, new: &EpochStat
     let mut found =
         Vec::from_iter(safeguards.into_iter().filter(|(is_lost, _)| *is_lost).map(|(_, text)| text.to_owned()));
     let policies = old.enforcer().full_policy().zip(new.enforcer().full_policy());
-    let looser = policies.map(|(old, new)| old.loosenings_on(quorum.core().me(), &new, &peer_name)).unwrap_or_default();
+    let looser =
+        policies.map(|(old, new)| old.loosenings_on(quorum.cosigner().me(), &new, &peer_name)).unwrap_or_default();
     if !looser.is_empty() {
         found.push(format!(
             "The successor's policy on this member allows more than this wallet's. {}",

@@ -58,8 +58,8 @@ fn threshold_too_low(keys: &Keys) -> Option<Warning> {
 
 /// It outlasts the coins, because the wallet's addresses can still be paid.
 fn departed(keys: &Keys) -> Option<Warning> {
-    let me = keys.quorum.core().me();
-    let found = keys.share_state.known_departed(&me);
+    let me = keys.quorum.cosigner().me();
+    let found = keys.share_state.known_departed();
     let (departed, author) =
         found.inspect_err(|error| tracing::warn!(%error, "it is not known who could still sign")).ok()??;
     let reported_by = (author != me).then(|| peer_name(&author));
@@ -93,7 +93,7 @@ fn elsewhere(Keys { quorum, share_state }: &Keys) -> Vec<Warning> {
     let reported = reports::<RetiredFor>(share_state.facts());
     let warnings = share_state.others().filter_map(|member| {
         let successor = reported.get(&member).map(|report| report.successor).filter(|wallet| Some(*wallet) != own)?;
-        let held = quorum.core().state(&successor);
+        let held = quorum.cosigner().state(&successor);
         let name = match &held {
             Some(held) => format!("\"{}\"", held.name()),
             None => "a wallet of which this node holds no share".to_owned(),

@@ -8,7 +8,7 @@ use keyless_p2p::cosigners::peer_id_of;
 use keyless_rpc::wallet::backend::{
     ApprovalKind, ApprovalRequest, MemberChange, RemoteMember, RemoteQuorum, RemoteWallet, ShareChange, SigningSession,
 };
-use keyless_signer::schema::approval::{Approval, KEY_IMPORT_RULE, Membership, Purpose};
+use keyless_signer::schema::approval::{KEY_IMPORT_RULE, Membership, Purpose, Question};
 use tss_wallet::{MemberId, PublicKeys};
 
 use crate::rpc::views::pending_approval;
@@ -22,7 +22,7 @@ pub fn approval_request(
     wallet: Option<&str>,
     member: &MemberId,
     id: &[u8; 32],
-    approval: &Approval,
+    approval: &Question,
 ) -> ApprovalRequest {
     let plain = ApprovalRequest::from(pending_approval(member, id, approval));
     let membership = approval.membership.as_ref();
@@ -48,12 +48,12 @@ pub fn approval_request(
 }
 
 /// The rows of kind "change" of `listsigningsessions`.
-pub(crate) fn share_changes(core: &Cosigner) -> Vec<ShareChange> {
+pub(crate) fn share_changes(cosigner: &Cosigner) -> Vec<ShareChange> {
     let view = |change: Change| {
         let mut session = SigningSession {
             id: change.id.to_string(),
             kind: "change".to_owned(),
-            coordinator: peer_id(&core.me()),
+            coordinator: peer_id(&cosigner.me()),
             started: change.started,
             expires: change.expires,
             ..SigningSession::default()
@@ -74,14 +74,14 @@ pub(crate) fn share_changes(core: &Cosigner) -> Vec<ShareChange> {
         };
         ShareChange { session: SigningSession { state: state.into(), ..session }, wallet: change.name, warnings }
     };
-    core.changes().list().into_iter().map(view).collect()
+    cosigner.changes().list().into_iter().map(view).collect()
 }
 
 /// One entry of `listremotewallets`.
-pub(crate) fn remote_wallet(core: &Cosigner, claim: remote::RemoteWallet) -> RemoteWallet {
+pub(crate) fn remote_wallet(cosigner: &Cosigner, claim: remote::RemoteWallet) -> RemoteWallet {
     let member = |member: &MemberId| {
-        let is_self = *member == core.me();
-        RemoteMember { peerid: peer_id(member), online: is_self || core.is_member_online(member), is_self }
+        let is_self = *member == cosigner.me();
+        RemoteMember { peerid: peer_id(member), online: is_self || cosigner.is_member_online(member), is_self }
     };
     let quorum = |keys: PublicKeys| RemoteQuorum {
         epoch: keys.epoch.0.into(),

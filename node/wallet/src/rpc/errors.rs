@@ -5,7 +5,7 @@ mod quorum_causes;
 
 use keyless_cosigner::QuorumError;
 use keyless_rpc::error::{Cause, Reason, RpcError, code};
-use keyless_signer::wire::course::Ending;
+use keyless_signer::wire::request_facts::Ending;
 use tss_wallet::store::reports_full_disk;
 use tss_wallet::wallet::feed::AbandonError;
 use tss_wallet::wallet::message::MessageError;

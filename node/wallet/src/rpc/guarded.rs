@@ -37,7 +37,7 @@ async fn records(handle: &Handle, of_changes: bool, count: u64, skip: u64) -> Re
     handle
         .run(async move |loaded| {
             let keys = loaded.quorum.signing_keys()?;
-            let all = requests::listing::list(keys.quorum.core().peers(), &keys.share_state, of_changes, now);
+            let all = requests::listing::list(keys.quorum.cosigner().peers(), &keys.share_state, of_changes, now);
             let shown = page(Vec::from_iter(0..all.len()), count, skip).into_iter();
             Ok::<_, NoKeysError>(shown.map(|position| payment_record(&loaded.ledger, &keys, &all, position)).collect())
         })
@@ -51,7 +51,7 @@ fn policy_info(share_state: &EpochState, set: VersionedPolicy) -> PolicyInfo {
 
 /// The time by which limits are counted.
 fn block_time(keys: &Keys) -> u64 {
-    let chain = keys.quorum.core().chain();
+    let chain = keys.quorum.cosigner().chain();
     chain.block_facts(&chain.tip().hash).map_or(0, |tip| tip.median_time.into())
 }
 
@@ -79,7 +79,7 @@ impl Guarded for Handle {
     fn loosenings(&self, old: &FullPolicy, new: &FullPolicy) -> Result<Vec<String>> {
         let keys = self.wallet.quorum.signing_keys()?;
         crate::policy::check_descriptors(&keys, new)?;
-        Ok(old.loosenings_on(keys.quorum.core().me(), new, &peer_name))
+        Ok(old.loosenings_on(keys.quorum.cosigner().me(), new, &peer_name))
     }
 
     async fn change_policy(&self, policy: FullPolicy) -> Result<u64> {
@@ -119,12 +119,7 @@ impl Guarded for Handle {
         let keys = self.wallet.quorum.signing_keys()?;
         let mut rows = Vec::new();
         for (cosigner, share_state) in local_cosigners(&keys) {
-            let open = requests::open_approvals(
-                cosigner.me(),
-                cosigner.latest_requests(),
-                &share_state,
-                self.node.chain.now(),
-            );
+            let open = requests::open_approvals(cosigner.latest_requests(), &share_state, self.node.chain.now());
             rows.extend(
                 open.iter()
                     .map(|(id, approval)| approval_request(Some(self.wallet.name()), &cosigner.me(), id, approval)),

@@ -23,8 +23,8 @@ pub(super) fn share_of(manager: &WalletManager, name: &str) -> Result<Keys> {
     if let Some(wallet) = manager.loaded(name) {
         return Ok(wallet.quorum.signing_keys()?);
     }
-    let held = manager.core().and_then(|core| {
-        Some(Keys { share_state: core.state_by_name(name)?, quorum: Quorum::Network(Arc::clone(core)) })
+    let held = manager.cosigner().and_then(|cosigner| {
+        Some(Keys { share_state: cosigner.state_by_name(name)?, quorum: Quorum::Network(Arc::clone(cosigner)) })
     });
     held.ok_or_else(|| RpcError::new(code::RPC_WALLET_NOT_FOUND, "Requested wallet does not exist or is not loaded"))
 }

@@ -4,7 +4,7 @@ use keyless_api::approvals::{Obstacle, ObstacleType};
 use keyless_cosigner::peer_name;
 use keyless_cosigner::protocol::requests::obstacles;
 use keyless_signer::records::record::{self, Record};
-use keyless_signer::wire::course::{ObstacleKind, PaymentObstacle};
+use keyless_signer::wire::request_facts::{ObstacleKind, PaymentObstacle};
 use tss_wallet::SessionId;
 
 use crate::payments::Payments;
@@ -19,13 +19,13 @@ pub(crate) fn of_record(Keys { quorum, share_state }: &Keys, record: &Record) ->
         );
         return Some(Obstacle { kind: ObstacleType::Unavailable, members: vec![asker], message });
     }
-    let is_asker_online = record.asker == quorum.core().me() || quorum.core().is_member_online(&record.asker);
+    let is_asker_online = record.asker == quorum.cosigner().me() || quorum.cosigner().is_member_online(&record.asker);
     obstacles::of_record(share_state, record, is_asker_online).map(describe)
 }
 
 /// The obstacle of a row of `listsigningsessions`: a payment, or the wait of a request.
 pub(crate) fn of_session(keys: &Keys, payments: &Payments, id: SessionId) -> Option<Obstacle> {
-    let (share_state, me, now) = (&keys.share_state, keys.quorum.core().me(), keys.quorum.core().chain().now());
+    let (share_state, me, now) = (&keys.share_state, keys.quorum.cosigner().me(), keys.quorum.cosigner().chain().now());
     let Some(entry) = payments.open(id) else { return of_record(keys, &record::payment_of(share_state, &id.0, &me)?) };
     if entry.lacks_coins {
         let message = "Other payments of this member hold the coins that it needs. Wait for them, or abort them.";

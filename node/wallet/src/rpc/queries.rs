@@ -13,7 +13,7 @@ use keyless_api::shares::CurrentBackupFile;
 use keyless_cosigner::protocol::requests::{handover, row_notes};
 use keyless_rpc::error::{RpcError, explain};
 use keyless_rpc::wallet::backend::WalletQuery;
-use keyless_signer::wire::course::RowNotes;
+use keyless_signer::wire::request_facts::RowNotes;
 use tss_wallet::wallet::spend::fees::FeeRate;
 
 use crate::database::DatabaseError;
@@ -41,7 +41,7 @@ pub(super) async fn answer(wallet: &LoadedWallet, node: &NodeServices, query: Wa
         let Some(keys) = wallet.keys() else { return Ok(()) };
         let notes = RowNotes { notes: notes.rows.into_iter().collect(), warnings: notes.warnings };
         let published = blocking(&node.env, async move || {
-            let cx = keys.quorum.core().publishing();
+            let cx = keys.quorum.cosigner().publishing();
             Ok(row_notes::publish(cx, &keys.share_state, txid, notes).map_err(DatabaseError::from)?)
         });
         Ok(published.await?)

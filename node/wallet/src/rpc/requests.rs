@@ -14,12 +14,12 @@ use keyless_rpc::wallet::backend::{
 };
 use keyless_signer::lifecycle::{Event, State};
 use keyless_signer::records::record::{self, GivenAnswer, Record};
-use keyless_signer::records::rejections::{self, Rejection, Subject};
+use keyless_signer::records::rejections::{self, Rejection, RejectionTarget};
 use keyless_signer::records::versions::may_pay_twice;
 use keyless_signer::schema::approval::Details;
 use keyless_signer::validate::conflicts::conflicts;
 use keyless_signer::wire::approval::user_name;
-use keyless_signer::wire::course::{Ending, Matter, RowNotes};
+use keyless_signer::wire::request_facts::{Ending, RequestKind, RowNotes};
 use tss_wallet::MemberId;
 use tss_wallet::text::escape_controls;
 use tss_wallet::wallet::ledger::Ledger;
@@ -105,7 +105,7 @@ fn frozen_by(share_state: &EpochState) -> Option<String> {
 /// Notes that the current user is shown a request with its rejections.
 pub(crate) fn note_shown(Keys { quorum, share_state }: &Keys, request: &[u8; 32]) {
     let user = keyless_rpc::caller::user().as_deref().map(user_name);
-    let rejections = rejections::to_overrule(&quorum.core().signer(), share_state, request);
+    let rejections = rejections::to_overrule(&quorum.cosigner().signer(), share_state, request);
     share_state.enforcer().note_listed(request, user, rejections);
 }
 
@@ -113,7 +113,9 @@ pub(crate) fn note_shown(Keys { quorum, share_state }: &Keys, request: &[u8; 32]
 pub(crate) fn approval_context(keys: &Keys, request: &[u8; 32], now: u64) -> ApprovalContext {
     let mut context = payment_context(keys, request, now).unwrap_or_default();
     context.frozen_by = frozen_by(&keys.share_state);
-    if let Some((question, _)) = local_cosigners(keys).iter().find_map(|(_, held)| held.enforcer().approval(request)) {
+    if let Some((question, _)) =
+        local_cosigners(keys).iter().find_map(|(_, held)| held.enforcer().question_with_askers(request))
+    {
         let Details { proven_sat, has_unknown_text, descriptor } = question.details;
         (context.proven, context.has_unknown_text) = (proven_sat.map(Amount::from_sat), has_unknown_text);
         context.descriptor = descriptor;
@@ -124,14 +126,16 @@ pub(crate) fn approval_context(keys: &Keys, request: &[u8; 32], now: u64) -> App
 /// What a payment's record tells its approver.
 fn payment_context(keys: &Keys, request: &[u8; 32], now: u64) -> Option<ApprovalContext> {
     let (cosigner, share_state, question) = local_cosigners(keys).into_iter().find_map(|(cosigner, share_state)| {
-        let (question, _) = share_state.enforcer().approval(request)?;
+        let (question, _) = share_state.enforcer().question_with_askers(request)?;
         Some((cosigner, share_state, question))
     })?;
     let (version, mut others) = (question.version()?, listing::list(cosigner.peers(), &share_state, false, now));
     others.retain(|record| record.id != *request);
     let txid = question.txid?;
     let mut earlier = rejections::earlier(&share_state, &others, txid, &question.invoice(), question.asked);
-    for rejection in rejections::known(&cosigner.signer(), &share_state, request, &Subject::of_question(&question)) {
+    for rejection in
+        rejections::known(&cosigner.signer(), &share_state, request, &RejectionTarget::of_question(&question))
+    {
         if rejection.request != *request && !earlier.contains(&rejection) {
             earlier.push(rejection);
         }
@@ -191,7 +195,7 @@ fn earlier_answer(Rejection { request, answer: given, .. }: Rejection) -> Earlie
 /// One entry of `listpaymentrequests` or `listchangerequests`.
 fn request_course(share_state: &EpochState, record: Record) -> RequestCourse {
     let (answers, user) = (record::answers(share_state, &record.id), record.user(share_state));
-    let Record { id, asker, matter, state, asked, expires, changed, mut operators, .. } = record;
+    let Record { id, asker, kind, state, asked, expires, changed, mut operators, .. } = record;
     operators.retain(|member| state.is_waiting() && answers.iter().all(|answer| answer.member != *member));
     let mut course = RequestCourse {
         id: id.to_lower_hex_string(),
@@ -210,18 +214,18 @@ fn request_course(share_state: &EpochState, record: Record) -> RequestCourse {
         expires,
         ended: matches!(state, State::Ended(_)).then_some(changed),
     };
-    match matter {
-        Matter::Payment { txid, recipients, fee } => {
+    match kind {
+        RequestKind::Payment { txid, recipients, fee } => {
             course.payments = recipients.into_iter().map(|(script, amount)| Payment { script, amount }).collect();
             (course.txid, course.fee) = (Some(txid), fee);
         }
-        Matter::Reshare(_, roster) => {
+        RequestKind::Reshare(_, roster) => {
             course.kind = ApprovalKind::Reshare;
             course.quorum = Some((roster.threshold().into(), roster.members().iter().map(peer_name).collect()));
         }
-        Matter::Refresh(_) => course.kind = ApprovalKind::Refresh,
-        Matter::Repair => course.kind = ApprovalKind::Repair,
-        Matter::Import(_) => course.kind = ApprovalKind::Import,
+        RequestKind::Refresh(_) => course.kind = ApprovalKind::Refresh,
+        RequestKind::Repair => course.kind = ApprovalKind::Repair,
+        RequestKind::Import(_) => course.kind = ApprovalKind::Import,
     }
     (course.state, course.reason) = match state {
         State::Running { .. } | State::Waiting { .. } => (RequestState::Waiting, None),

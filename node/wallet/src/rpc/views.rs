@@ -13,7 +13,7 @@ use keyless_rpc::wallet::backend::{
     Cosigner as CosignerRow, CosignerLink, Payment, PendingApproval, QuorumInfo, QuorumMember, SigningSession,
 };
 use keyless_signer::lifecycle::State;
-use keyless_signer::schema::approval::{self, Approval, OPEN_SECONDS_UNATTENDED};
+use keyless_signer::schema::approval::{self, OPEN_SECONDS_UNATTENDED, Question};
 use keyless_signer::wire::refusal::peer_name;
 use tss_wallet::MemberId;
 
@@ -30,10 +30,10 @@ fn last_seen(status: &PeerStatus) -> Option<u64> {
 
 /// `getquoruminfo`.
 pub(crate) fn quorum(chain: &dyn ChainView, keys: &Keys) -> QuorumInfo {
-    let core = keys.quorum.core();
+    let cosigner = keys.quorum.cosigner();
     let public = keys.share_state.public();
     let peers: BTreeMap<PeerId, PeerStatus> =
-        core.carrier().peers().into_iter().map(|status| (status.peer, status)).collect();
+        cosigner.carrier().peers().into_iter().map(|status| (status.peer, status)).collect();
     let tip = chain.tip().height;
     let suspended = keys.share_state.suspended();
     let seen = absence::last_seen(keys);
@@ -43,7 +43,7 @@ pub(crate) fn quorum(chain: &dyn ChainView, keys: &Keys) -> QuorumInfo {
         .iter()
         .zip(1_u16..)
         .map(|(member, index)| {
-            let is_self = *member == core.me();
+            let is_self = *member == cosigner.me();
             let status = peers.get(&peer_id_of(member.0));
             QuorumMember {
                 peerid: peer_name(member),
@@ -76,13 +76,13 @@ pub(crate) fn quorum(chain: &dyn ChainView, keys: &Keys) -> QuorumInfo {
 /// `listsigningsessions` for this wallet.
 pub(crate) fn sessions(keys: &Keys) -> Vec<SigningSession> {
     let wallet = keys.share_state.wallet();
-    keys.quorum.core().sessions().into_iter().filter(|row| row.wallet == Some(wallet)).map(session_view).collect()
+    keys.quorum.cosigner().sessions().into_iter().filter(|row| row.wallet == Some(wallet)).map(session_view).collect()
 }
 
 /// Lists the ceremonies for wallets of which this node holds no share.
-pub(crate) fn ceremonies(core: &Cosigner) -> Vec<SigningSession> {
-    let is_new = |row: &SessionInfo| row.wallet.is_some_and(|wallet| core.state(&wallet).is_none());
-    core.sessions().into_iter().filter(|row| row.kind.is_ceremony() && is_new(row)).map(session_view).collect()
+pub(crate) fn ceremonies(cosigner: &Cosigner) -> Vec<SigningSession> {
+    let is_new = |row: &SessionInfo| row.wallet.is_some_and(|wallet| cosigner.state(&wallet).is_none());
+    cosigner.sessions().into_iter().filter(|row| row.kind.is_ceremony() && is_new(row)).map(session_view).collect()
 }
 
 fn session_view(row: SessionInfo) -> SigningSession {
@@ -102,9 +102,10 @@ fn session_view(row: SessionInfo) -> SigningSession {
 }
 
 /// `enumeratecosigners`.
-pub(crate) fn cosigners(core: &Cosigner) -> Vec<CosignerRow> {
-    let share_states = core.states();
-    core.carrier()
+pub(crate) fn cosigners(cosigner: &Cosigner) -> Vec<CosignerRow> {
+    let share_states = cosigner.states();
+    cosigner
+        .carrier()
         .peers()
         .into_iter()
         .map(|status| {
@@ -121,7 +122,7 @@ pub(crate) fn cosigners(core: &Cosigner) -> Vec<CosignerRow> {
                 .is_some_and(|member| share_states.iter().any(|share_state| share_state.suspended().contains(&member)));
             // A carrier without links joins members of this version.
             let protocol =
-                core.carrier().link(&status.peer).map_or(wire::PROTOCOL_VERSION, |link| link.protocol.into());
+                cosigner.carrier().link(&status.peer).map_or(wire::PROTOCOL_VERSION, |link| link.protocol.into());
             CosignerRow {
                 peerid: status.peer.to_string(),
                 fingerprint: status.fingerprint,
@@ -139,9 +140,9 @@ pub(crate) fn cosigners(core: &Cosigner) -> Vec<CosignerRow> {
 }
 
 /// The links of `enumeratecosigners`, by PeerId.
-pub(crate) fn cosigner_links(core: &Cosigner) -> BTreeMap<String, CosignerLink> {
+pub(crate) fn cosigner_links(cosigner: &Cosigner) -> BTreeMap<String, CosignerLink> {
     let view = |status: PeerStatus| {
-        let link = core.carrier().link(&status.peer)?;
+        let link = cosigner.carrier().link(&status.peer)?;
         let (route, relay) = match link.route {
             Route::Relayed(relay) => ("relayed", Some(relay.to_string())),
             Route::Tor => ("tor", None),
@@ -160,7 +161,7 @@ pub(crate) fn cosigner_links(core: &Cosigner) -> BTreeMap<String, CosignerLink> 
         };
         Some((status.peer.to_string(), view))
     };
-    core.carrier().peers().into_iter().filter_map(view).collect()
+    cosigner.carrier().peers().into_iter().filter_map(view).collect()
 }
 
 fn session_state(step: SessionStep) -> SessionState {
@@ -178,8 +179,8 @@ fn microseconds(duration: Duration) -> u64 {
 /// Lists background payments as sessions. Signers and awaited members come from each payment's current signing
 /// session.
 pub(crate) fn background_payments(keys: Option<Keys>, payments: &Payments) -> Vec<SigningSession> {
-    let me = keys.as_ref().map(|keys| peer_name(&keys.quorum.core().me())).unwrap_or_default();
-    let open = keys.map(|keys| keys.quorum.core().sessions()).unwrap_or_default();
+    let me = keys.as_ref().map(|keys| peer_name(&keys.quorum.cosigner().me())).unwrap_or_default();
+    let open = keys.map(|keys| keys.quorum.cosigner().sessions()).unwrap_or_default();
     let names = |members: &[MemberId]| members.iter().map(peer_name).collect();
     let view = |row: &Entry| {
         let mut current = open.iter().filter(|session| row.is_active && session.payment == Some(row.payment.id));
@@ -215,7 +216,7 @@ fn payment_view(row: &Entry, coordinator: &str) -> SigningSession {
 }
 
 /// The fields that every approval request has.
-pub(crate) fn pending_approval(member: &MemberId, id: &[u8; 32], approval: &Approval) -> PendingApproval {
+pub(crate) fn pending_approval(member: &MemberId, id: &[u8; 32], approval: &Question) -> PendingApproval {
     let view = |payment: &approval::Payment| Payment {
         script: ScriptBuf::from_bytes(payment.script.clone()),
         amount: Amount::from_sat(payment.sat),
@@ -227,7 +228,7 @@ pub(crate) fn pending_approval(member: &MemberId, id: &[u8; 32], approval: &Appr
         txid: approval.txid,
         transaction: approval.transaction.clone(),
         text: approval.txid.is_none().then(|| approval.text.clone()),
-        signer: approval.signer.clone().map(ScriptBuf::from_bytes),
+        signer: approval.signing_address.clone().map(ScriptBuf::from_bytes),
         payments: approval.payments.iter().map(view).collect(),
         change: Amount::from_sat(approval.change_sat),
         fee: approval.fee_sat.map(Amount::from_sat),

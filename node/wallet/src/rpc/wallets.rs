@@ -20,9 +20,9 @@ use keyless_rpc::wallet::backend::{
     Result, Retired, SetupRequest, SetupState, ShareChange, SigningSession, WalletHandle, WalletOnDisk, Wallets,
     Warning,
 };
-use keyless_signer::policy::approvals::AnswerError;
+use keyless_signer::policy::questions::AnswerError;
 use keyless_signer::schema::approval::Answer;
-use keyless_signer::wire::course::Ending;
+use keyless_signer::wire::request_facts::Ending;
 use tss_wallet::SessionId;
 use tss_wallet::keys::fallback::FallbackTerms;
 use zeroize::Zeroizing;
@@ -99,7 +99,7 @@ impl Wallets for WalletManager {
     }
 
     fn unloaded_shares(&self) -> Vec<String> {
-        let states = self.core().map(|core| core.states()).unwrap_or_default();
+        let states = self.cosigner().map(|cosigner| cosigner.states()).unwrap_or_default();
         states.iter().map(|state| state.name().to_owned()).filter(|name| self.loaded(name).is_none()).collect()
     }
 
@@ -152,8 +152,9 @@ impl Wallets for WalletManager {
     }
 
     fn departures(&self) -> BTreeMap<String, Vec<String>> {
-        let leavers =
-            self.core().and_then(|core| Leavers::among(core.shares(), &Vec::from_iter(self.member.allowed())));
+        let leavers = self
+            .cosigner()
+            .and_then(|cosigner| Leavers::among(cosigner.shares(), &Vec::from_iter(self.member.allowed())));
         leavers.into_iter().flat_map(|leavers| leavers.left).map(|(member, left)| (peer_name(&member), left)).collect()
     }
 
@@ -170,40 +171,40 @@ impl Wallets for WalletManager {
     async fn remote_wallets(&self, name: Option<&str>) -> Result<Vec<RemoteWallet>> {
         let name = name.map(str::to_owned);
         run(self, async move |this| {
-            let Some(core) = this.core() else { return Ok(Vec::new()) };
-            let claims = remote::list(core.transport(), core.shares(), name.as_deref()).await?;
-            Ok::<_, RepairError>(claims.into_iter().map(|claim| changes::remote_wallet(core, claim)).collect())
+            let Some(cosigner) = this.cosigner() else { return Ok(Vec::new()) };
+            let claims = remote::list(cosigner.transport(), cosigner.shares(), name.as_deref()).await?;
+            Ok::<_, RepairError>(claims.into_iter().map(|claim| changes::remote_wallet(cosigner, claim)).collect())
         })
         .await
     }
 
     fn share_changes(&self) -> Vec<ShareChange> {
-        self.core().map(|core| changes::share_changes(core)).unwrap_or_default()
+        self.cosigner().map(|cosigner| changes::share_changes(cosigner)).unwrap_or_default()
     }
 
     fn share_change_error_reason(&self, id: &str) -> Option<Reason> {
-        let change = self.core()?.changes().list().into_iter().find(|change| change.id.to_string() == id)?;
+        let change = self.cosigner()?.changes().list().into_iter().find(|change| change.id.to_string() == id)?;
         change.ending().filter(|ending| *ending != Ending::Done).as_ref().map(reason_of_ending)
     }
 
     fn abort_share_change(&self, id: &str) -> bool {
-        self.core()
+        self.cosigner()
             .zip(<[u8; 32]>::from_hex(id).ok())
-            .is_some_and(|(core, id)| change::abort(core.tracking(), &SessionId(id)))
+            .is_some_and(|(cosigner, id)| change::abort(cosigner.tracking(), &SessionId(id)))
     }
 
     async fn reshare_after_leaving(&self, name: Option<&str>, threshold: u16, members: &[String]) -> Option<Redealt> {
-        membership::reshare_after_leaving(self.core()?, name, threshold, members).await
+        membership::reshare_after_leaving(self.cosigner()?, name, threshold, members).await
     }
 
     fn ceremonies(&self) -> Vec<SigningSession> {
-        self.core().map(|core| views::ceremonies(core)).unwrap_or_default()
+        self.cosigner().map(|cosigner| views::ceremonies(cosigner)).unwrap_or_default()
     }
 
     fn abort_ceremony(&self, id: &str) -> bool {
-        let Some(core) = self.core() else { return false };
-        let is_listed = views::ceremonies(core).iter().any(|row| row.id == id);
-        is_listed && core.sessions().iter().any(|row| row.id.to_string() == id && core.abort_session(&row.id))
+        let Some(cosigner) = self.cosigner() else { return false };
+        let is_listed = views::ceremonies(cosigner).iter().any(|row| row.id == id);
+        is_listed && cosigner.sessions().iter().any(|row| row.id.to_string() == id && cosigner.abort_session(&row.id))
     }
 
     fn pending_joins(&self) -> Vec<PendingApproval> {
@@ -211,17 +212,18 @@ impl Wallets for WalletManager {
     }
 
     fn join_requests(&self) -> Vec<ApprovalRequest> {
-        let Some(core) = self.core() else { return Vec::new() };
-        core.open_joins()
+        let Some(cosigner) = self.cosigner() else { return Vec::new() };
+        cosigner
+            .open_joins()
             .iter()
-            .map(|(id, question)| changes::approval_request(None, &core.me(), id, question))
+            .map(|(id, question)| changes::approval_request(None, &cosigner.me(), id, question))
             .collect()
     }
 
     fn answer_join(&self, id: &str, rejection: Option<&str>) -> Result<bool> {
-        let Some((core, request)) = self.core().zip(<[u8; 32]>::from_hex(id).ok()) else { return Ok(false) };
+        let Some((cosigner, request)) = self.cosigner().zip(<[u8; 32]>::from_hex(id).ok()) else { return Ok(false) };
         let answer = rejection.map_or(Answer::Approved, |reason| Answer::Rejected(reason.to_owned()));
-        match core.answer_join(&request, answer) {
+        match cosigner.answer_join(&request, answer) {
             Ok(()) => Ok(true),
             Err(AnswerError::Unknown) => Ok(false),
             Err(error) => {
@@ -324,10 +326,10 @@ impl Wallets for WalletManager {
     }
 
     async fn cosigners(&self) -> Result<Vec<Cosigner>> {
-        Ok(self.core().map(|core| views::cosigners(core)).unwrap_or_default())
+        Ok(self.cosigner().map(|cosigner| views::cosigners(cosigner)).unwrap_or_default())
     }
 
     async fn cosigner_links(&self) -> Result<BTreeMap<String, CosignerLink>> {
-        Ok(self.core().map(|core| views::cosigner_links(core)).unwrap_or_default())
+        Ok(self.cosigner().map(|cosigner| views::cosigner_links(cosigner)).unwrap_or_default())
     }
 }

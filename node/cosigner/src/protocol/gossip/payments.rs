@@ -62,7 +62,7 @@ pub(crate) fn digest(share_state: &EpochState) -> Option<Digest> {
     let own = rows::or_warn(share_state.db(), share_state.payments().latest_payments(MAX_OWN))?;
     let table = table(share_state);
     let known: BTreeSet<_> =
-        own.iter().chain(table.0.values().flatten()).map(|known| (known.name, known.input)).collect();
+        own.iter().chain(table.0.values().flatten()).map(|known| (known.key_digest, known.input)).collect();
     let bytes = postcard::to_allocvec(&known).ok().filter(|_| !known.is_empty())?;
     Some(Digest(sha256::Hash::hash(&bytes).to_byte_array()))
 }
@@ -138,8 +138,8 @@ pub(crate) fn store(
 }
 
 /// The coins that the payment under an idempotency key allegedly spends, taking each sender's latest record.
-pub fn coins_of(share_state: &EpochState, name: &[u8; 32]) -> BTreeSet<OutPoint> {
-    let coin = |list: &Vec<GossipedPayment>| Some(list.iter().find(|payment| payment.name == *name)?.input);
+pub fn coins_of(share_state: &EpochState, key_digest: &[u8; 32]) -> BTreeSet<OutPoint> {
+    let coin = |list: &Vec<GossipedPayment>| Some(list.iter().find(|payment| payment.key_digest == *key_digest)?.input);
     table(share_state).0.values().filter_map(coin).collect()
 }
 
@@ -162,8 +162,13 @@ mod tests {
     }
 
     fn payments(teller: &str, count: usize) -> Vec<GossipedPayment> {
-        let names = (0..count).map(|number| digest(&format!("{teller} {number}")));
-        names.map(|name| GossipedPayment { name, input: OutPoint::new(Hash::from_byte_array(name), 0) }).collect()
+        let digests = (0..count).map(|number| digest(&format!("{teller} {number}")));
+        digests
+            .map(|key_digest| GossipedPayment {
+                key_digest,
+                input: OutPoint::new(Hash::from_byte_array(key_digest), 0),
+            })
+            .collect()
     }
 
     #[test]
@@ -177,7 +182,7 @@ mod tests {
     #[test]
     fn a_coin_is_passed_on_once_under_the_name_that_this_member_knows() {
         let own = payments("own", 3);
-        let renamed = own.iter().map(|payment| GossipedPayment { name: [0; 32], ..*payment }).collect();
+        let renamed = own.iter().map(|payment| GossipedPayment { key_digest: [0; 32], ..*payment }).collect();
         assert_eq!(of_two(renamed, own.clone()).to_pass_on(own.clone()), own);
     }
 

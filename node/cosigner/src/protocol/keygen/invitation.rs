@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use bitcoin::hashes::{Hash, HashEngine, sha256};
-use keyless_signer::schema::approval::{Approval, Membership, OPEN_SECONDS_UNATTENDED, Purpose};
+use keyless_signer::schema::approval::{Membership, OPEN_SECONDS_UNATTENDED, Purpose, Question};
 use keyless_signer::wire::refusal::{Refusal, peer_name};
 use tss_wallet::{DkgParams, Epoch, MemberId, Roster, Split};
 
@@ -112,7 +112,7 @@ fn question(
     invitation: &Invitation,
     roster: &Roster,
     why: &str,
-) -> ([u8; 32], Approval) {
+) -> ([u8; 32], Question) {
     let name = invitation.name.as_str();
     let known: BTreeSet<MemberId> = settings.membership().cosigners.into_iter().chain([me]).collect();
     let shown = |member: &MemberId| {
@@ -131,6 +131,6 @@ fn question(
     engine.input(text.as_bytes());
     roster.members().iter().for_each(|member| engine.input(member.as_bytes()));
     let membership = Some(Membership::new(Purpose::NewWallet, name, None, roster));
-    let approval = Approval { text, membership, ..Approval::new(*from, "join", chain.now(), OPEN_SECONDS_UNATTENDED) };
+    let approval = Question { text, membership, ..Question::new(*from, "join", chain.now(), OPEN_SECONDS_UNATTENDED) };
     (sha256::Hash::from_engine(engine).to_byte_array(), approval)
 }

@@ -4,7 +4,7 @@ use keyless_signer::error::facts::FactError;
 use keyless_signer::records::entries::read_of;
 use keyless_signer::records::rejection_index::rows_of;
 use keyless_signer::records::versions::is_replacement;
-use keyless_signer::wire::course::{Amounts, REJECTED, REJECTED_TO, VERSION, Version};
+use keyless_signer::wire::request_facts::{Amounts, REJECTED, REJECTED_TO, VERSION, Version};
 
 use crate::context::parts::{Publishing, Signer};
 use crate::protocol::requests::writing::{try_write, write};
@@ -12,7 +12,7 @@ use crate::share::epoch::EpochState;
 
 /// Indexes this operator's rejection of a request. Only an approval of the same request removes it.
 pub(super) fn index_rejection(cx: Publishing<'_>, share_state: &EpochState, request: &[u8; 32], is_rejection: bool) {
-    let invoice = share_state.enforcer().approval(request).map(|(question, _)| question.invoice());
+    let invoice = share_state.enforcer().question_with_askers(request).map(|(question, _)| question.invoice());
     let Some(invoice) = invoice.filter(|invoice| !invoice.pays_nobody()) else { return };
 
     // The oldest index holds one request for each invoice. An approval must not remove another request's rejection from it.

@@ -2,7 +2,7 @@
 
 use keyless_signer::records::entries::{Published, read, read_since};
 use keyless_signer::records::record;
-use keyless_signer::wire::course::{BlockingCall, BlockingCalls, CALL, CutOffCall};
+use keyless_signer::wire::request_facts::{BlockingCall, BlockingCalls, CALL, CutOffCall};
 
 use crate::context::parts::Publishing;
 use crate::share::epoch::EpochState;

@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 use keyless_signer::records::entries::{read_of, read_since};
 use keyless_signer::records::handover::received;
 use keyless_signer::records::{record, rejection_index};
-use keyless_signer::wire::course::{HANDOVER, HandedRejection, Handover};
 use keyless_signer::wire::facts::MAX_VALUE_BYTES;
+use keyless_signer::wire::request_facts::{HANDOVER, HandedRejection, Handover};
 use tss_wallet::invoice::Invoice;
 use tss_wallet::{MemberId, WalletId};
 

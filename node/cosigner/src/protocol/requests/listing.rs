@@ -3,7 +3,7 @@
 use keyless_signer::records::entries::read_of;
 use keyless_signer::records::record::{Record, changes, payments};
 use keyless_signer::schema::rows;
-use keyless_signer::wire::course::{OBSTACLE, ObstacleKind, PaymentObstacle};
+use keyless_signer::wire::request_facts::{OBSTACLE, ObstacleKind, PaymentObstacle};
 
 use crate::session::messenger::Messenger;
 use crate::share::epoch::EpochState;

@@ -2,7 +2,7 @@
 
 use keyless_signer::records::entries::read_of;
 use keyless_signer::records::record::{self, Record};
-use keyless_signer::wire::course::{OBSTACLE, ObstacleKind, PaymentObstacle};
+use keyless_signer::wire::request_facts::{OBSTACLE, ObstacleKind, PaymentObstacle};
 use tss_wallet::MemberId;
 use tss_wallet::roster::MAX_MEMBERS;
 

@@ -5,7 +5,7 @@ use bitcoin::hashes::Hash;
 use keyless_signer::error::facts::FactError;
 use keyless_signer::records::entries::read_of;
 use keyless_signer::records::record::clean;
-use keyless_signer::wire::course::{ROW_NOTES, RowNotes};
+use keyless_signer::wire::request_facts::{ROW_NOTES, RowNotes};
 use tss_wallet::MemberId;
 
 use crate::context::parts::Publishing;

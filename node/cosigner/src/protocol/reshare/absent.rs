@@ -102,7 +102,7 @@ pub(crate) fn left_out(cx: Vetting<'_>, from: &MemberId, proposal: &Proposal, pa
         return Refusal::OtherEpoch(share_state.epoch().0);
     }
     let locked = share_state.is_locked().then_some(Refusal::Locked);
-    if let Some(refusal) = locked.or_else(|| share_state.own_refusal(&me)) {
+    if let Some(refusal) = locked.or_else(|| share_state.own_refusal()) {
         return refusal;
     }
     let mut change = Change::of(proposal.kind, params, &share_state);

@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use bitcoin::hashes::{Hash, HashEngine, sha256};
 use keyless_signer::error::state::StateError;
-use keyless_signer::policy::approvals::OperatorReply;
-use keyless_signer::schema::approval::{Approval, OPEN_SECONDS_UNATTENDED};
+use keyless_signer::policy::questions::OperatorReply;
+use keyless_signer::schema::approval::{OPEN_SECONDS_UNATTENDED, Question};
 use keyless_signer::wire::refusal::peer_name;
 use tss_wallet::store::Ban;
 use tss_wallet::{Epoch, MemberId};
@@ -36,10 +36,10 @@ pub fn on_pair_banned(
 ) {
     let known = shares.of_member(&header.wallet, &from);
     // The report is repeated on every connection, in case it was lost.
-    let is_news = |share_state: &Arc<EpochState>| {
+    let is_new_failure = |share_state: &Arc<EpochState>| {
         epoch <= share_state.epoch() && !share_state.pair_bans().knows_failure(&from, epoch)
     };
-    let Some(share_state) = known.filter(is_news) else { return };
+    let Some(share_state) = known.filter(is_new_failure) else { return };
     let member = peer_name(&from);
     tracing::warn!(
         wallet = share_state.name(),
@@ -109,7 +109,7 @@ fn may_end(cx: Custody<'_>, share_state: &EpochState, ban: &Ban) -> Result<bool,
 }
 
 /// Builds the approval request shown to the operator, and the hash that binds the answer to this specific ban.
-fn question(chain: &dyn Chain, me: MemberId, share_state: &EpochState, ban: &Ban) -> ([u8; 32], Approval) {
+fn question(chain: &dyn Chain, me: MemberId, share_state: &EpochState, ban: &Ban) -> ([u8; 32], Question) {
     let mut engine = sha256::Hash::engine();
     engine.input(b"keyless/ban/v1");
     engine.input(share_state.wallet().as_bytes());
@@ -123,6 +123,6 @@ fn question(chain: &dyn Chain, me: MemberId, share_state: &EpochState, ban: &Ban
         ban.epoch,
         ban.reason
     );
-    let approval = Approval { text, ..Approval::new(me, "ban", chain.now(), OPEN_SECONDS_UNATTENDED) };
+    let approval = Question { text, ..Question::new(me, "ban", chain.now(), OPEN_SECONDS_UNATTENDED) };
     (sha256::Hash::from_engine(engine).to_byte_array(), approval)
 }

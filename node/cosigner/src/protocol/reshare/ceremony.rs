@@ -368,10 +368,10 @@ impl Ceremony<'_> {
             self.cx.env,
             self.cx.settings,
             self.cx.shares,
-            &self.proposal.facts.name,
+            &self.proposal.invitation.name,
             self.params.old.wallet,
         )?;
-        directory::store_invitation(&join.db, self.proposal.made_by.as_bytes(), &self.proposal.facts)
+        directory::store_invitation(&join.db, self.proposal.made_by.as_bytes(), &self.proposal.invitation)
             .map_err(storage)?;
         join.note_dealers(keys, &self.params).map_err(storage)?;
         rosters::note_roster(&join.db, &self.params.old).map_err(storage)?;
@@ -400,7 +400,7 @@ impl Ceremony<'_> {
             }
             (None, None) => return Err(failed(CeremonyFailure::Internal("the share has no place"))),
         }
-        tracing::info!(wallet = self.proposal.facts.name, epoch = %keys.epoch, "new epoch in force");
+        tracing::info!(wallet = self.proposal.invitation.name, epoch = %keys.epoch, "new epoch in force");
         if let Some(share_state) = self.cx.shares.get(&keys.wallet) {
             rollback::clear_after_repair(self.cx.chain, &share_state);
             bans::review(self.cx, &share_state);

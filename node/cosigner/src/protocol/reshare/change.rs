@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use keyless_signer::lifecycle::Event;
 use keyless_signer::schema::approval::OPEN_SECONDS_UNATTENDED;
-use keyless_signer::wire::course::{Ask, Ending, Matter};
+use keyless_signer::wire::request_facts::{Ask, Ending, RequestKind};
 use tss_wallet::{MemberId, PublicKeys, SessionId};
 
 use crate::context::locks::{Lock, LockKey, Locks};
@@ -397,11 +397,11 @@ async fn resume(cx: ShareChanges<'_>, id: &SessionId) {
 /// Tells the other members of each change that is new to them or has got further.
 fn publish_all(cx: Tracking<'_>) {
     for change in cx.changes.list() {
-        let Some((share_state, ask)) = share_of(cx.shares, &change).zip(course(&change)) else { continue };
+        let Some((share_state, ask)) = share_of(cx.shares, &change).zip(ask_of(&change)) else { continue };
         if change.published.as_ref() != Some(&ask) {
             // Under the lock of the rows, so that an older state cannot be published after a newer one.
             cx.changes.update(&change.id, |change| {
-                change.published = course(change);
+                change.published = ask_of(change);
                 change
                     .published
                     .iter()
@@ -412,13 +412,13 @@ fn publish_all(cx: Tracking<'_>) {
 }
 
 /// `None` if this node held no share to publish with when it asked.
-fn course(change: &Change) -> Option<Ask> {
+fn ask_of(change: &Change) -> Option<Ask> {
     let (_, epoch) = change.base?;
-    let matter = match &change.goal {
-        Goal::Refresh => Matter::Refresh(epoch),
-        Goal::Reshare(roster) | Goal::Leave(roster) => Matter::Reshare(epoch, roster.clone()),
-        Goal::Repair { .. } => Matter::Repair,
-        Goal::Import { request, .. } => Matter::Import(*request),
+    let kind = match &change.goal {
+        Goal::Refresh => RequestKind::Refresh(epoch),
+        Goal::Reshare(roster) | Goal::Leave(roster) => RequestKind::Reshare(epoch, roster.clone()),
+        Goal::Repair { .. } => RequestKind::Repair,
+        Goal::Import { request, .. } => RequestKind::Import(*request),
         Goal::Create(_) => return None,
     };
     let operators = match &change.progress {
@@ -426,7 +426,7 @@ fn course(change: &Change) -> Option<Ask> {
         Progress::Done { .. } | Progress::Stopped(_) => Vec::new(),
     };
     let ending = change.ending();
-    Some(Ask { matter, asked: change.started, expires: change.expires, is_stored: true, operators, ending })
+    Some(Ask { kind, asked: change.started, expires: change.expires, is_stored: true, operators, ending })
 }
 
 /// Ends a waiting change at the operator's request, and the ceremony that this member may be running for it. Returns false

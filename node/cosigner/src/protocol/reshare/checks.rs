@@ -58,7 +58,9 @@ pub(crate) async fn validate(
     if proposal.version != PROTOCOL_VERSION {
         return Err(ceremonies::refuse_proposal(cx.me(), proposal));
     }
-    if proposal.facts.network != cx.chain.network().magic().to_bytes() || proposal.facts.genesis != cx.chain.genesis() {
+    if proposal.invitation.network != cx.chain.network().magic().to_bytes()
+        || proposal.invitation.genesis != cx.chain.genesis()
+    {
         return Err(Refusal::OtherNetwork);
     }
     let params = params_of(header, proposal)?;
@@ -123,7 +125,7 @@ pub(crate) fn cannot_deal(
     share_state: &EpochState,
     kind: ReshareKind,
 ) -> Option<Refusal> {
-    let refusal = share_state.own_refusal(&me)?;
+    let refusal = share_state.own_refusal()?;
     if refusal != Refusal::RolledBack || kind.for_whom().is_none() {
         return Some(refusal);
     }
@@ -147,7 +149,7 @@ fn fits(
     let known = taken.map_or(0, |epoch| epoch.0).max(mine.epoch.0);
     succession::check_order(&**mine, Epoch(known), &**old, proposal.epoch, deals)
         .map_err(|epoch| Refusal::OtherEpoch(epoch.0))?;
-    if !is_as_described(share_state, &proposal.facts) {
+    if !is_as_described(share_state, &proposal.invitation) {
         return Err(Refusal::Malformed("the wallet's description differs from this member's".to_owned()));
     }
     if share_state.is_locked() {
@@ -179,10 +181,10 @@ fn fits(
 }
 
 /// Whether the proposal's wallet metadata matches this member's. Membership is not compared, because it may change.
-fn is_as_described(share_state: &EpochState, facts: &Invitation) -> bool {
+fn is_as_described(share_state: &EpochState, invitation: &Invitation) -> bool {
     let mine = share_state.invitation();
-    let (birth, theirs) = ((mine.birth_time, mine.birth_height), (facts.birth_time, facts.birth_height));
-    birth == theirs && mine.avoid_reuse == facts.avoid_reuse && mine.fallback == facts.fallback
+    let (birth, theirs) = ((mine.birth_time, mine.birth_height), (invitation.birth_time, invitation.birth_height));
+    birth == theirs && mine.avoid_reuse == invitation.avoid_reuse && mine.fallback == invitation.fallback
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use keyless_signer::schema::approval::{Approval, Membership, Purpose};
+use keyless_signer::schema::approval::{Membership, Purpose, Question};
 use keyless_signer::wire::refusal::{Refusal, peer_name};
 use tss_wallet::{Epoch, MemberId, PublicKeys, RedealParams, Roster, ShareStore};
 
@@ -180,7 +180,7 @@ pub(super) fn question(
     from: &MemberId,
     change: &Change<'_>,
     share_state: &EpochState,
-) -> ([u8; 32], Approval) {
+) -> ([u8; 32], Question) {
     let Change { kind, old, roster, left_out } = change;
     let names = |members: &mut dyn Iterator<Item = &MemberId>| members.map(peer_name).collect::<Vec<_>>().join(", ");
     let membership = |purpose| Membership::new(purpose, share_state.name(), Some(&old.roster), roster);
@@ -223,5 +223,5 @@ pub(super) fn question(
     }
     let (request, approval) = operator::bound(chain, from, old, text);
     let named = roster.members().iter().chain(left_out).copied().chain(kind.for_whom());
-    (operator::bind_members(&request, named), Approval { membership: Some(membership), ..approval })
+    (operator::bind_members(&request, named), Question { membership: Some(membership), ..approval })
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bitcoin::Network;
 use bitcoin::secp256k1::constants::{PUBLIC_KEY_SIZE, SCHNORR_SIGNATURE_SIZE};
-use keyless_signer::schema::approval::{Approval, KEY_IMPORT_RULE, OPEN_SECONDS_UNATTENDED};
+use keyless_signer::schema::approval::{KEY_IMPORT_RULE, OPEN_SECONDS_UNATTENDED, Question};
 use keyless_signer::wire::refusal::{Refusal, peer_name};
 use tss_wallet::keys::{ImportRecord, ImportedKeys, PrivateKeyToDeal};
 use tss_wallet::redeal::{ImportRefusal, KeyImport, RedealImports};
@@ -104,7 +104,7 @@ pub(crate) fn consents(
     params: &RedealParams,
 ) -> Result<(), Refusal> {
     let Some(import) = requested(from, proposal) else { return Ok(()) };
-    if proposal.facts.fallback.is_some() {
+    if proposal.invitation.fallback.is_some() {
         return Err(Refusal::InvalidImport("the wallet's fallback keys could not spend their coins".to_owned()));
     }
     if !are_allowed(cx.chain, cx.settings) {
@@ -125,7 +125,7 @@ pub(crate) fn consents(
         peer_name(from),
         escape_controls(&description)
     );
-    let question = Approval { text, ..Approval::new(*from, KEY_IMPORT_RULE, cx.chain.now(), OPEN_SECONDS_UNATTENDED) };
+    let question = Question { text, ..Question::new(*from, KEY_IMPORT_RULE, cx.chain.now(), OPEN_SECONDS_UNATTENDED) };
     operator::asked(cx.env, cx.me(), &share_state, import.id(), question)
 }
 

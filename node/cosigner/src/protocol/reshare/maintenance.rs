@@ -28,8 +28,8 @@ pub async fn reconcile_all(cx: ShareChanges<'_>) {
         standby::confirm(cx.transport(), &share_state).await;
         restore::lift(cx.transport(), cx.host, &share_state).await;
         // The member that reported the later epoch may be offline again by the time the operator answers.
-        let (guard, epoch) = (share_state.enforcer(), share_state.epoch());
-        if let Some(later) = guard.signed_later(epoch).filter(|_| guard.is_forced(epoch)) {
+        let (enforcer, epoch) = (share_state.enforcer(), share_state.epoch());
+        if let Some(later) = enforcer.signed_later(epoch).filter(|_| enforcer.is_forced(epoch)) {
             restore::operator_allows_resume(cx.chain, cx.env, cx.me(), &share_state, later);
         }
         bans::review(cx.custody(), &share_state);

@@ -8,7 +8,7 @@
 use std::sync::Arc;
 
 use bitcoin::hashes::{Hash, HashEngine, sha256};
-use keyless_signer::schema::approval::{Approval, Membership, OPEN_SECONDS_UNATTENDED, Purpose};
+use keyless_signer::schema::approval::{Membership, OPEN_SECONDS_UNATTENDED, Purpose, Question};
 use keyless_signer::wire::refusal::Refusal;
 use tss_wallet::{MemberId, PublicKeys, RedealParams, Roster, ShareStore};
 
@@ -27,7 +27,7 @@ pub(crate) fn validate(
     proposal: &Proposal,
     params: &RedealParams,
 ) -> Result<(), Refusal> {
-    let (name, old) = (&proposal.facts.name, &params.old);
+    let (name, old) = (&proposal.invitation.name, &params.old);
     if params.dealers.contains(&cx.me()) {
         return Err(Refusal::UnknownWallet);
     }
@@ -45,7 +45,9 @@ pub(crate) fn validate(
     }
     // Without the blocks, the wallet's history must come from a member that replicates it.
     let gets_history = params.dealers.iter().any(|dealer| replication::replicates(cx.peers, dealer));
-    if !gets_history && cx.host.get().is_some_and(|host| !host.has_blocks(left.as_ref(), proposal.facts.birth_height)) {
+    if !gets_history
+        && cx.host.get().is_some_and(|host| !host.has_blocks(left.as_ref(), proposal.invitation.birth_height))
+    {
         return Err(Refusal::Pruned);
     }
     if let Some(expected) = cx.changes.expected(name, &old.fingerprint()) {
@@ -54,7 +56,7 @@ pub(crate) fn validate(
     if operator::asks_nobody(cx.chain, cx.settings) {
         return Ok(());
     }
-    let (request, question) = question(cx.chain, from, &proposal.facts, old, &params.roster);
+    let (request, question) = question(cx.chain, from, &proposal.invitation, old, &params.roster);
     let requester = proposal.kind.for_whom().unwrap_or(*from);
     cx.latest_requests.record(LatestRequest {
         requester,
@@ -92,18 +94,18 @@ fn unsettled(store: &ShareStore, proposal: &Proposal, params: &RedealParams) -> 
 fn question(
     chain: &dyn Chain,
     from: &MemberId,
-    facts: &Invitation,
+    invitation: &Invitation,
     old: &PublicKeys,
     next: &Roster,
-) -> ([u8; 32], Approval) {
-    let name = facts.name.as_str();
+) -> ([u8; 32], Question) {
+    let name = invitation.name.as_str();
     let text = format!(
         "Take a share of the wallet \"{name}\" with fingerprint {}. Its quorum is {} and will be {}. The wallet's creators \
          could have kept its key, so compare the fingerprint with getquoruminfo on a member that you trust.{}",
         old.fingerprint(),
         operator::describe(&old.roster),
         operator::describe(next),
-        fallback::notice(facts.terms())
+        fallback::notice(invitation.terms())
     );
     let mut engine = sha256::Hash::engine();
     engine.input(b"keyless/join/v1");
@@ -112,5 +114,5 @@ fn question(
     let request =
         operator::bind_members(sha256::Hash::from_engine(engine).as_byte_array(), next.members().iter().copied());
     let membership = Some(Membership::new(Purpose::TakeShare, name, Some(&old.roster), next));
-    (request, Approval { text, membership, ..Approval::new(*from, "join", chain.now(), OPEN_SECONDS_UNATTENDED) })
+    (request, Question { text, membership, ..Question::new(*from, "join", chain.now(), OPEN_SECONDS_UNATTENDED) })
 }

@@ -32,7 +32,7 @@ pub async fn on_proposal(cx: ShareChanges<'_>, from: MemberId, header: SessionHe
         let open = cx.sessions.list().into_iter().filter(|row| row.wallet == Some(params.old.wallet));
         let open: Vec<_> = open.map(|row| (row.kind, row.state, row.started, row.id.to_string())).collect();
         tracing::info!(
-            wallet = proposal.facts.name,
+            wallet = proposal.invitation.name,
             ?open,
             "reshare proposal refused: another ceremony of the wallet is running"
         );
@@ -44,9 +44,9 @@ pub async fn on_proposal(cx: ShareChanges<'_>, from: MemberId, header: SessionHe
         .shares
         .get(&params.old.wallet)
         .is_none()
-        .then(|| cx.locks.try_lock(LockKey::WalletName(proposal.facts.name.clone())));
+        .then(|| cx.locks.try_lock(LockKey::WalletName(proposal.invitation.name.clone())));
     if matches!(own_name, Some(None)) {
-        return cx.peers.refuse(&header, from, Refusal::NameTaken(proposal.facts.name.clone()));
+        return cx.peers.refuse(&header, from, Refusal::NameTaken(proposal.invitation.name.clone()));
     }
     let share_state = match checks::present(cx.vetting(), &from, proposal, &params) {
         Ok(share_state) => share_state,
@@ -61,7 +61,7 @@ pub async fn on_proposal(cx: ShareChanges<'_>, from: MemberId, header: SessionHe
         Err(OpenError::Twice) => return,
         Err(error) => return cx.peers.refuse(&header, from, error.into()),
     };
-    let name = proposal.facts.name.clone();
+    let name = proposal.invitation.name.clone();
     tracing::info!(
         wallet = name,
         coordinator = %from,

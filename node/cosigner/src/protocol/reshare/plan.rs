@@ -183,18 +183,18 @@ fn propose(
     missing: &BTreeMap<MemberId, Missing>,
 ) -> Result<Proposal, QuorumError> {
     let (old, next) = (share_state.public(), &request.roster);
-    let mut facts = share_state.invitation().clone();
-    facts.version = PROTOCOL_VERSION;
-    facts.threshold = next.threshold();
-    facts.members = next.members().to_vec();
-    facts.split = 2 * usize::from(next.threshold()) <= usize::from(next.count());
+    let mut invitation = share_state.invitation().clone();
+    invitation.version = PROTOCOL_VERSION;
+    invitation.threshold = next.threshold();
+    invitation.members = next.members().to_vec();
+    invitation.split = 2 * usize::from(next.threshold()) <= usize::from(next.count());
     let (made_by, _) = directory::stored_invitation(share_state.db())?
         .ok_or_else(|| StateError::Damaged(share_state.dir().to_owned(), "it has no description"))?;
     let stays = |member: &&MemberId| next.index_of(member).is_some() && old.roster.index_of(member).is_some();
     Ok(Proposal {
         version: PROTOCOL_VERSION,
         kind: request.kind,
-        facts,
+        invitation,
         made_by: tss_wallet::SessionId(made_by),
         keys: encode_keys(old).ok_or_else(|| QuorumError::Internal("public keys".to_owned()))?,
         epoch,

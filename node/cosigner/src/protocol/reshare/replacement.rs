@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use keyless_signer::error::state::StateError;
-use keyless_signer::policy::approvals::OperatorReply;
+use keyless_signer::policy::questions::OperatorReply;
 use keyless_signer::wire::refusal::peer_name;
 use tss_wallet::MemberId;
 

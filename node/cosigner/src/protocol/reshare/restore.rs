@@ -94,16 +94,16 @@ pub(crate) fn operator_allows_resume(
     share_state: &EpochState,
     later: Epoch,
 ) -> bool {
-    let (guard, epoch) = (share_state.enforcer(), share_state.epoch());
-    if guard.outlives(epoch) >= Some(later) {
+    let (enforcer, epoch) = (share_state.enforcer(), share_state.epoch());
+    if enforcer.outlives(epoch) >= Some(later) {
         return true;
     }
     // Two quorums could spend the same coins.
-    if let Err(error) = guard.see_later(epoch, later) {
+    if let Err(error) = enforcer.see_later(epoch, later) {
         tracing::error!(wallet = share_state.name(), %error, "the rollback protection state could not be stored");
     }
     let outlives = epochs::reached_since(epoch).max(later);
-    let forgets = if share_state.is_rolled_back() && !guard.is_restored(epoch) { consent::FORGETS } else { "" };
+    let forgets = if share_state.is_rolled_back() && !enforcer.is_restored(epoch) { consent::FORGETS } else { "" };
     let text = format!(
         "Continue with the shares of epoch {epoch} although the quorum has been in a later one (up to {outlives}). Approve \
          only if all members that are not online now are gone for good, with their shares and backups. Otherwise two \
@@ -118,7 +118,7 @@ pub(crate) fn operator_allows_resume(
         )
     };
     operator::asked(env, me, share_state, request, question).is_ok()
-        && guard.resume(epoch, outlives).map_err(failed).is_ok()
+        && enforcer.resume(epoch, outlives).map_err(failed).is_ok()
 }
 
 /// Whether the audit log shows the jump in epochs that follows a forced restore. Keyless 0.2.0 keeps no other trace of one once the

@@ -26,11 +26,11 @@ pub(crate) fn repairs(chain: &dyn Chain, kind: ReshareKind, member: &MemberId) -
 pub(crate) fn params_of(header: &SessionHeader, proposal: &Proposal) -> Result<RedealParams, Refusal> {
     let malformed = |why: &str| Refusal::Malformed(why.to_owned());
     let old = decode_keys(&proposal.keys).ok_or_else(|| malformed("the public keys"))?;
-    let split = if proposal.facts.split { Split::Accepted } else { Split::Refused };
-    let roster = Roster::new(proposal.facts.threshold, proposal.facts.members.clone(), split);
+    let split = if proposal.invitation.split { Split::Accepted } else { Split::Refused };
+    let roster = Roster::new(proposal.invitation.threshold, proposal.invitation.members.clone(), split);
     let mut encoded = postcard::to_allocvec(proposal).map_err(|error| Refusal::Malformed(error.to_string()))?;
     // A new member cannot tell from the wallet's ID that terms were withheld. Its context then differs from the dealers'.
-    if let Some(fallback) = &proposal.facts.fallback {
+    if let Some(fallback) = &proposal.invitation.fallback {
         if fallback.wallet_id() != old.wallet {
             return Err(malformed("the fallback terms are not those of the wallet"));
         }

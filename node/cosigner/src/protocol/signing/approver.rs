@@ -20,8 +20,8 @@ use crate::wire::{Message, SessionHeader};
 /// Answers another member's request for a signed approval.
 pub(crate) fn on_ask(cx: Signer<'_>, from: MemberId, header: &SessionHeader, referral: &Referral) {
     let approval = cx.shares.of_member(&header.wallet, &from).ok_or(Refusal::UnknownWallet).and_then(|share_state| {
-        let (asking, checked) = check(cx.chain, cx.limits, cx.me(), &share_state, from, referral)?;
-        gate::approve(&cx, &share_state, cx.peers.identity(), &asking, &checked)
+        let (requester, checked) = check(cx.chain, cx.limits, &share_state, from, referral)?;
+        gate::approve(&cx, &share_state, cx.peers.identity(), &requester, &checked)
     });
     cx.peers.send(header, 0, from, &approval.map_or_else(Message::Refuse, Message::Approval));
 }
@@ -30,12 +30,11 @@ pub(crate) fn on_ask(cx: Signer<'_>, from: MemberId, header: &SessionHeader, ref
 pub(super) fn check(
     chain: &dyn Chain,
     limits: &Limits,
-    me: MemberId,
     share_state: &EpochState,
     from: MemberId,
     referral: &Referral,
 ) -> Result<(Requester, Checked), Refusal> {
-    let checked = match share_state.own_refusal(&me) {
+    let checked = match share_state.own_refusal() {
         Some(refusal) => Err(refusal),
         None if share_state.suspended().contains(&from) => Err(Refusal::Suspended(peer_name(&from))),
         None => {
@@ -49,12 +48,12 @@ pub(super) fn check(
         let txid = request::txid_of(&referral.subject, chain.network());
         authorize::log_early_refusal(chain, share_state, (from, None), txid, refusal);
     })?;
-    let asking = Requester {
+    let requester = Requester {
         coordinator: from,
         session: None,
         agreed: Vec::new(),
         approval_seconds: u64::from(referral.approval_seconds).max(LEAST_OPEN_SECONDS),
         provenance: referral.provenance.clone(),
     };
-    Ok((asking, checked.repeated(referral.provenance.repeat)))
+    Ok((requester, checked.repeated(referral.provenance.repeat)))
 }

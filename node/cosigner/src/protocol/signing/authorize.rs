@@ -101,7 +101,7 @@ fn signers(sessions: &Sessions, session: Option<SessionId>) -> String {
 pub fn signed(
     cx: Transport<'_>,
     share_state: &EpochState,
-    asking: &Requester,
+    requester: &Requester,
     trail: &AuditTrail,
     checked: &Checked,
     signatures: &[Signature],
@@ -109,9 +109,9 @@ pub fn signed(
     let tx = assemble(checked, signatures);
     let txid = tx.as_ref().map(Transaction::compute_txid).or(checked.txid);
     let noun = if signatures.len() == 1 { "signature" } else { "signatures" };
-    let mut detail = format!("{} {noun} by {}", signatures.len(), signers(cx.sessions, asking.session));
+    let mut detail = format!("{} {noun} by {}", signatures.len(), signers(cx.sessions, requester.session));
     // A participant knows of the other signers only through the coordinator.
-    if asking.coordinator != cx.me() && signatures.iter().all(|made| matches!(made, Signature::Schnorr(_))) {
+    if requester.coordinator != cx.me() && signatures.iter().all(|made| matches!(made, Signature::Schnorr(_))) {
         detail.push_str(", as its coordinator says");
     }
     if let Some(tx) = &tx {
@@ -122,13 +122,13 @@ pub fn signed(
                 detail.push_str(&format!("; {objection}"));
             }
         }
-        if asking.coordinator == cx.me() {
+        if requester.coordinator == cx.me() {
             finished::send(cx.settings, cx.peers, share_state, tx);
         }
     }
     if !trail.is_silent_repeat {
         let outcome = "signed".to_owned();
-        audit(share_state, &Entry { kind: Kind::Signed, outcome, detail, txid, ..entry(cx.chain, asking, checked) });
+        audit(share_state, &Entry { kind: Kind::Signed, outcome, detail, txid, ..entry(cx.chain, requester, checked) });
     }
 }
 

@@ -77,7 +77,7 @@ pub(crate) fn spent_input(
 ) -> Option<u32> {
     let is_mined = |coin: &OutPoint| {
         let has_spender = || host.get().is_some_and(|host| host.spender(share_state.wallet(), coin).is_some());
-        chain.output(coin).is_none() && (checked.own.contains(coin) || has_spender())
+        chain.output(coin).is_none() && (checked.own_coins.contains(coin) || has_spender())
     };
     let mut inputs = contestable(settings, checked);
     inputs

@@ -141,7 +141,7 @@ async fn coordinate(
     released: &Cell<bool>,
     tracker: &Tracker<'_>,
 ) -> Result<Vec<Signature>, QuorumError> {
-    if let Some(refusal) = share_state.own_refusal(&cx.me())
+    if let Some(refusal) = share_state.own_refusal()
         && !(refusal == Refusal::RolledBack && repair_wait::is_under_way(cx.links(), share_state))
     {
         return Err(QuorumError::OwnRefusal(refusal));
@@ -431,7 +431,7 @@ impl Request<'_> {
         needs_ecdsa(&self.checked.items) && self.unlocked.ecdsa_modes(self.share_state) == Some(EcdsaModes::V2Only)
     }
 
-    fn asking(&self, session: Option<SessionId>) -> Requester {
+    fn requester(&self, session: Option<SessionId>) -> Requester {
         let (user, origin) = match self.terms.delegation {
             Delegation::None => (caller::user(), None),
             Delegation::ToOthers => (caller::user(), Some(self.cx.me())),
@@ -542,17 +542,17 @@ impl Request<'_> {
 
     /// The request sent to the signers of an attempt, without the nonces.
     fn sign_request(&self, session: SessionId, signers: &[PartyIndex], timeout: Duration) -> SignRequest {
-        let asking = self.asking(Some(session));
+        let requester = self.requester(Some(session));
         let rejected = gate::rejected_request(&self.cx.signer(), self.share_state, &self.checked);
         SignRequest {
-            approval_seconds: u32::try_from(asking.approval_seconds).unwrap_or(u32::MAX),
-            agreed: asking.agreed.iter().map(|party| party.get()).collect(),
+            approval_seconds: u32::try_from(requester.approval_seconds).unwrap_or(u32::MAX),
+            agreed: requester.agreed.iter().map(|party| party.get()).collect(),
             idempotency_key: self.terms.idempotency_key.map(str::to_owned),
             coins: self.terms.coins,
             signers: signers.iter().map(|party| party.get()).collect(),
             nonces: Vec::new(),
             mode: self.mode(signers),
-            provenance: Box::new(Provenance { rejected, ..asking.provenance }),
+            provenance: Box::new(Provenance { rejected, ..requester.provenance }),
             subject: self.subject.clone(),
             patience_ms: u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX),
         }

@@ -5,8 +5,8 @@
 //! asker keeps the payment: it does the waiting, and records and broadcasts the transaction.
 
 use keyless_signer::gate;
-use keyless_signer::wire::course::Ending;
 use keyless_signer::wire::refusal::Refusal;
+use keyless_signer::wire::request_facts::Ending;
 use tss_wallet::{MemberId, Signature};
 
 use crate::context::locks::LockKey;
@@ -32,11 +32,11 @@ async fn coordinate(
 ) -> Result<Delegated, Refusal> {
     let share_state = cx.shares.of_member(&header.wallet, &from).ok_or(Refusal::UnknownWallet)?;
     let _one_at_a_time = cx.locks.try_lock(LockKey::DelegatedBy(from)).ok_or(Refusal::Busy)?;
-    let (asking, checked) = approver::check(cx.chain, cx.limits, cx.me(), &share_state, from, referral)?;
-    let own = gate::approve(&cx.signer(), &share_state, cx.peers.identity(), &asking, &checked)?;
-    let (mut provenance, now) = (asking.provenance, cx.chain.now());
+    let (requester, checked) = approver::check(cx.chain, cx.limits, &share_state, from, referral)?;
+    let own = gate::approve(&cx.signer(), &share_state, cx.peers.identity(), &requester, &checked)?;
+    let (mut provenance, now) = (requester.provenance, cx.chain.now());
     provenance.approvals.retain(|approval| approval.member != own.member);
-    provenance.approvals = gate::valid_approvals(&share_state, &provenance.approvals, (&checked.request, from), now);
+    provenance.approvals = gate::valid_approvals(&share_state, &provenance.approvals, &checked.request, from, now);
     provenance.approvals.push(own);
     let terms = Terms {
         idempotency_key: referral.idempotency_key.as_deref(),

@@ -1,8 +1,8 @@
 //! Tells from a failed signing attempt whether its request has ended, and how.
 
 use keyless_signer::error::reject_code::RejectCode;
-use keyless_signer::wire::course::Ending;
 use keyless_signer::wire::refusal::Refusal;
+use keyless_signer::wire::request_facts::Ending;
 use tss_wallet::policy::Denial;
 
 use crate::error::{Absence, Missing, QuorumError};

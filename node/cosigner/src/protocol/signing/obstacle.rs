@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use keyless_signer::records::record::{self, GivenAnswer};
-use keyless_signer::wire::course::{ObstacleKind, PaymentObstacle};
 use keyless_signer::wire::refusal::Refusal;
+use keyless_signer::wire::request_facts::{ObstacleKind, PaymentObstacle};
 use tss_wallet::MemberId;
 
 use crate::context::parts::Publishing;

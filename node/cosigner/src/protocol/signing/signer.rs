@@ -140,7 +140,7 @@ async fn take_part(
     // The coordinator ends an attempt that trickles.
     channel.allow_transfer(MAX_SIGNING_SESSION.saturating_sub(timeout + SMALL_TRANSFER));
     let deadline = channel.now() + timeout;
-    let asking = Requester {
+    let requester = Requester {
         coordinator: from,
         session: Some(header.session),
         agreed: request.agreed.iter().filter_map(|index| PartyIndex::new(*index).ok()).collect(),
@@ -148,12 +148,19 @@ async fn take_part(
         provenance: *request.provenance,
     };
     *judged = true;
-    let permit = gate::decide(&cx, share_state, &asking, &checked).await?;
+    let permit = gate::decide(&cx, share_state, &requester, &checked).await?;
     let trail = permit.audit().clone();
     let attempt = Attempt { session: header.session, signers };
     let is_reserved = coins.is_some();
-    let part =
-        Part { cx, share_state, channel: &channel, asking: &asking, trail: &trail, checked: &checked, is_reserved };
+    let part = Part {
+        cx,
+        share_state,
+        channel: &channel,
+        requester: &requester,
+        trail: &trail,
+        checked: &checked,
+        is_reserved,
+    };
     let signed = match envelope {
         None => run(part, permit, &attempt, request.mode, deadline).await,
         Some(envelope) => one_round::sign(part, permit, &attempt, &request.nonces, envelope, deadline).await,
@@ -182,7 +189,7 @@ struct Part<'a> {
     cx: Signer<'a>,
     share_state: &'a EpochState,
     channel: &'a Session<'a>,
-    asking: &'a Requester,
+    requester: &'a Requester,
     trail: &'a AuditTrail,
     checked: &'a Checked,
     /// Whether the payment's coins are reserved here.
@@ -193,7 +200,7 @@ impl Part<'_> {
     /// Stops the partial signature if the payment has lost its reserved coins.
     fn check_coins(self) -> Result<(), Refusal> {
         if self.is_reserved {
-            collision::release(self.share_state, self.asking.coordinator, self.checked)?;
+            collision::release(self.share_state, self.requester.coordinator, self.checked)?;
         }
         Ok(())
     }
@@ -223,8 +230,8 @@ async fn run(
     mode: EcdsaMode,
     deadline: Deadline,
 ) -> Result<bool, Refusal> {
-    let Part { cx, share_state, channel, asking, trail, checked, .. } = part;
-    let coordinator = asking.coordinator;
+    let Part { cx, share_state, channel, requester, trail, checked, .. } = part;
+    let coordinator = requester.coordinator;
     let items = u32::try_from(checked.items.len()).unwrap_or(u32::MAX).min(2_000);
     let stuck_after =
         SIGNER_STUCK.plus(SIGNER_STUCK_PER_ITEM * items + PER_ACTIVE_SESSION * channel.other_active_sessions());
@@ -299,7 +306,7 @@ async fn run(
             }
         }
     };
-    authorize::signed(cx.transport(), share_state, asking, trail, checked, &signatures);
+    authorize::signed(cx.transport(), share_state, requester, trail, checked, &signatures);
     tracing::info!(session = %channel.header().session, wallet = share_state.name(), items = checked.items.len(), "signed");
     Ok(true)
 }

@@ -8,7 +8,9 @@ use keyless_signer::lifecycle::{Event, State, node_stopped};
 use keyless_signer::records::record;
 use keyless_signer::validate::checked::Checked;
 use keyless_signer::wire::approval::repeated_id;
-use keyless_signer::wire::course::{Ask, AskDetails, DetailedAsk, Ending, MAX_INPUTS, MAX_RECIPIENTS, Matter};
+use keyless_signer::wire::request_facts::{
+    Ask, AskDetails, DetailedAsk, Ending, MAX_INPUTS, MAX_RECIPIENTS, RequestKind,
+};
 use tss_wallet::{MemberId, SessionId};
 
 use crate::context::parts::Signing;
@@ -93,16 +95,16 @@ impl<'a> Tracker<'a> {
         };
         let repeat = unused.unwrap_or(0);
         let recipients = spend.recipients.iter().take(MAX_RECIPIENTS).cloned().collect();
-        let (matter, asked) = (Matter::Payment { txid, recipients, fee: spend.fee }, self.cx.chain.now());
+        let (kind, asked) = (RequestKind::Payment { txid, recipients, fee: spend.fee }, self.cx.chain.now());
         let (expires, is_stored) = (asked.saturating_add(approval_seconds), self.owner.is_some());
         let entry = DetailedAsk {
-            ask: Ask { matter, asked, expires, is_stored, operators: Vec::new(), ending: None },
+            ask: Ask { kind, asked, expires, is_stored, operators: Vec::new(), ending: None },
             details: AskDetails {
                 is_released: false,
                 inputs: checked.inputs.iter().take(MAX_INPUTS).copied().collect(),
             },
         };
-        let key = checked.named.as_ref().map(|(key, _)| key.clone());
+        let key = checked.idempotency.as_ref().map(|(key, _)| key.clone());
         self.request.replace(Some(Tracked { id: id_of(repeat), repeat, key, entry, has_waited: waiting.is_some() }));
         if unused.is_none() {
             // Publish the request as open again, or the gate would stop it.
@@ -195,11 +197,11 @@ impl<'a> Tracker<'a> {
                     .filter(|ending| *ending == Ending::Aborted && !cx.shutdown.is_stopping());
                 (entry.ask.ending, entry.details.is_released) = (aborted.or_else(|| denial(error)), is_released);
                 // A caller that repeats a refused request adds nothing, and a refusal undoes no earlier signature.
-                let is_news = record::payment_of(share_state, &id, &cx.me()).is_none_or(|known| {
+                let must_publish = record::payment_of(share_state, &id, &cx.me()).is_none_or(|known| {
                     matches!(known.state, State::Ended(Ending::Refused(_) | Ending::Failed(_)))
                         && known.state.ending() != entry.ask.ending.as_ref()
                 });
-                if entry.ask.ending.is_some() && is_news {
+                if entry.ask.ending.is_some() && must_publish {
                     requests::publish_payment(
                         cx.publishing(),
                         share_state,

@@ -36,7 +36,7 @@ pub struct Limits {
     tries: Mutex<HashMap<(WalletId, Automatic), (Instant, u32)>>,
     /// Per wallet and coordinator, the reshares in this epoch that were aborted after this member had signed for them.
     unended: Mutex<HashMap<(WalletId, MemberId), usize>>,
-    news: Mutex<HashMap<MemberId, Bucket>>,
+    gossip: Mutex<HashMap<MemberId, Bucket>>,
     surveys: Mutex<HashMap<MemberId, Bucket>>,
     wallets: Mutex<HashMap<MemberId, Bucket>>,
     turns: Mutex<HashMap<MemberId, Arc<Mutex<()>>>>,
@@ -95,7 +95,7 @@ impl Limits {
 
     /// Whether a member may request a wallet's state gossip now.
     pub(crate) fn may_ask_gossip(&self, member: MemberId) -> bool {
-        take(&self.news, member, GOSSIP_BURST, GOSSIP_PER_SECOND)
+        take(&self.gossip, member, GOSSIP_BURST, GOSSIP_PER_SECOND)
     }
 
     /// Whether a member may create another wallet with this one without operator approval.

@@ -69,13 +69,13 @@ pub fn unset_complete(dir: &Path) -> Result<(), StateError> {
 }
 
 /// Stores a wallet's description. Called before its share is stored.
-pub fn store_invitation(db: &WalletDb, ceremony: &[u8; 32], facts: &Invitation) -> Result<(), StateError> {
-    let encoded = postcard::to_allocvec(facts)
+pub fn store_invitation(db: &WalletDb, ceremony: &[u8; 32], invitation: &Invitation) -> Result<(), StateError> {
+    let encoded = postcard::to_allocvec(invitation)
         .map_err(|_| StateError::Damaged(db.path().to_owned(), "its description cannot be written"))?;
     let mut batch = Batch::new();
     batch.put(Family::Claims, INVITATION, encoded);
     batch.put(Family::Claims, CEREMONY, ceremony.as_slice());
-    if let Some(fallback) = &facts.fallback {
+    if let Some(fallback) = &invitation.fallback {
         db.put_fallback(&mut batch, fallback)?;
     }
     Ok(db.write(&batch, Sync::Yes)?)
@@ -84,12 +84,13 @@ pub fn store_invitation(db: &WalletDb, ceremony: &[u8; 32], facts: &Invitation) 
 /// The ceremony id and description of a wallet, complete or not. `None` if the ceremony did not get as far as storing
 /// them.
 pub fn stored_invitation(db: &WalletDb) -> Result<Option<([u8; 32], Invitation)>, StateError> {
-    let (Some(facts), Some(ceremony)) = (db.get(Family::Claims, INVITATION)?, db.get(Family::Claims, CEREMONY)?) else {
+    let (Some(invitation), Some(ceremony)) = (db.get(Family::Claims, INVITATION)?, db.get(Family::Claims, CEREMONY)?)
+    else {
         return Ok(None);
     };
-    let facts = rows::decode(db, "its description", INVITATION, &facts)?;
+    let invitation = rows::decode(db, "its description", INVITATION, &invitation)?;
     let ceremony = ceremony.try_into().map_err(|_| UnreadableRow::new(db, "the id of its ceremony", CEREMONY))?;
-    Ok(Some((ceremony, Invitation { fallback: db.fallback()?, ..facts })))
+    Ok(Some((ceremony, Invitation { fallback: db.fallback()?, ..invitation })))
 }
 
 /// Records in a restored database whether its share awaits confirmation by other members.

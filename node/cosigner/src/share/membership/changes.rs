@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use keyless_signer::lifecycle::{Event, State};
-use keyless_signer::wire::course::{Ask, Ending};
+use keyless_signer::wire::request_facts::{Ask, Ending};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tss_wallet::keys::fallback::FallbackTerms;

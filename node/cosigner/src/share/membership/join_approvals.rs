@@ -3,8 +3,8 @@
 //! The operator's answers are kept in a file of the node. Open requests are in memory only: after a restart, the member that
 //! asked notices and repeats them.
 
-use keyless_signer::policy::approvals::{AnswerError, Approvals, Asked};
-use keyless_signer::schema::approval::{Answer, Approval};
+use keyless_signer::policy::questions::{AnswerError, Asked, Questions};
+use keyless_signer::schema::approval::{Answer, Question};
 use keyless_signer::wire::consent::Consent;
 use keyless_signer::wire::refusal::Refusal;
 use parking_lot::Mutex;
@@ -17,12 +17,12 @@ use crate::share::membership::journal::{Journal, JournalFile};
 
 /// The approval requests of wallets that this node is asked to join.
 #[derive(Default)]
-pub struct JoinApprovals(Mutex<Approvals>, Journal);
+pub struct JoinApprovals(Mutex<Questions>, Journal);
 
 impl JoinApprovals {
     /// Loads the stored answers, and stores them in this file from now on.
     pub(crate) fn open(&self, file: Box<dyn JournalFile>) {
-        self.0.lock().all.extend(self.1.open::<([u8; 32], Approval)>(file));
+        self.0.lock().all.extend(self.1.open::<([u8; 32], Question)>(file));
     }
 
     /// Returns the operator's answer on joining a wallet, opening an approval request if there is none.
@@ -32,7 +32,7 @@ impl JoinApprovals {
         me: &MemberId,
         name: &str,
         request: [u8; 32],
-        question: Approval,
+        question: Question,
     ) -> Result<(), Refusal> {
         let asked = {
             let mut joins = self.0.lock();
@@ -62,7 +62,7 @@ impl JoinApprovals {
     }
 
     /// The join requests that currently await an answer.
-    pub fn open_joins(&self, now: u64) -> Vec<([u8; 32], Approval)> {
+    pub fn open_joins(&self, now: u64) -> Vec<([u8; 32], Question)> {
         self.0.lock().unanswered(now)
     }
 
@@ -70,7 +70,7 @@ impl JoinApprovals {
     pub fn answer_join(&self, request: &[u8; 32], answer: Answer, now: u64) -> Result<(), AnswerError> {
         let mut joins = self.0.lock();
         let row = joins.waiting(request, &answer, now)?.clone();
-        let answered = Approval { answer: Some(answer), ..row };
+        let answered = Question { answer: Some(answer), ..row };
         tracing::warn!(
             question = answered.text,
             answer = ?answered.answer,

@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 
-use keyless_signer::policy::approvals::MAX_OPEN;
+use keyless_signer::policy::questions::MAX_OPEN;
 use parking_lot::Mutex;
 use tss_wallet::{Epoch, MemberId, WalletId};
 

@@ -69,7 +69,7 @@ pub(crate) fn keep(db: &WalletDb, accusation: &Accusation) -> Result<bool, State
     if recent(&keys, &accusation.member, accusation.time) >= MAX_IN_A_MINUTE {
         return Ok(false);
     }
-    let encoded = |row: &Accusation| encode(row).map_err(|error| StateError::Guard(db.path().to_owned(), error));
+    let encoded = |row: &Accusation| encode(row).map_err(|error| StateError::Enforcer(db.path().to_owned(), error));
     let mut batch = Batch::new();
     let (gone, kept) = keys.split_at(keys.len().saturating_sub(MAX_KEPT - 1));
     for key in gone {

@@ -4,7 +4,7 @@ use tss_wallet::store::{Batch, Sync};
 use tss_wallet::{Epoch, Family};
 
 use crate::env::entropy;
-use crate::error::state::{GuardError, StateError};
+use crate::error::state::{EnforcerError, StateError};
 use crate::policy::enforcer::{PolicyEnforcer, State};
 use crate::schema::counter::OwnCounter;
 use crate::schema::keys::{OWN_COUNTER, PEER_COUNTER_PREFIX, REPLACED_COUNTER_PREFIX};
@@ -20,8 +20,9 @@ impl PolicyEnforcer {
         for prefix in [PEER_COUNTER_PREFIX, REPLACED_COUNTER_PREFIX] {
             rows::all::<SignedCounter>(db, PEER_COUNTER, prefix)?;
         }
+
         let stored = db.get(Family::Claims, OWN_COUNTER)?.map(|stored| postcard::from_bytes(&stored)).transpose();
-        let stored = stored.map_err(|_| StateError::Guard(db.path().to_owned(), GuardError::Fence))?;
+        let stored = stored.map_err(|_| StateError::Enforcer(db.path().to_owned(), EnforcerError::Counter))?;
         Ok(OwnCounter { run: entropy::number(), ..stored.unwrap_or_default() })
     }
 
@@ -29,7 +30,7 @@ impl PolicyEnforcer {
     pub fn note_force(db: &tss_wallet::WalletDb, epoch: Epoch) -> Result<(), StateError> {
         let counter = OwnCounter { forced: Some(epoch), outlives: None, ..Self::open_counter(db)? };
         let mut batch = Batch::new();
-        let stored = encode(&counter).map_err(|error| StateError::Guard(db.path().to_owned(), error))?;
+        let stored = encode(&counter).map_err(|error| StateError::Enforcer(db.path().to_owned(), error))?;
         batch.put(Family::Claims, OWN_COUNTER, stored);
         Ok(db.write(&batch, Sync::Yes)?)
     }
@@ -65,7 +66,10 @@ impl PolicyEnforcer {
 
     /// Clears the forced state because the later quorum is active after all. The share is then an ordinary stale share.
     pub fn forget_force(&self) -> Result<(), StateError> {
-        self.change_counter(|counter| (counter.forced, counter.outlives) = (None, None))
+        self.change_counter(|counter| {
+            counter.forced = None;
+            counter.outlives = None;
+        })
     }
 
     /// The later epoch in which this member has signed, according to the counters that peers store. `None` if the share
@@ -93,10 +97,10 @@ impl PolicyEnforcer {
 
     pub(crate) fn write_counted_in(&self, state: &mut State, mut batch: Batch) -> Result<(), StateError> {
         let counter = state.counter.next();
-        let stored = encode(&counter).map_err(|error| StateError::Guard(self.db.path().to_owned(), error))?;
+        let stored = encode(&counter).map_err(|error| StateError::Enforcer(self.db.path().to_owned(), error))?;
         batch.put(Family::Claims, OWN_COUNTER, stored);
         self.db.write(&batch, Sync::Yes)?;
-        state.settled = counter.count();
+        state.synced_count = counter.count();
         state.counter = counter;
         Ok(())
     }
@@ -127,10 +131,13 @@ impl PolicyEnforcer {
         let mut state = self.state();
         let mut counter = state.counter.clone();
         let result = change(&mut counter);
+
         if counter != state.counter {
             let mut batch = Batch::new();
-            let stored = encode(&counter).map_err(|error| StateError::Guard(self.db.path().to_owned(), error))?;
+            let stored = encode(&counter).map_err(|error| StateError::Enforcer(self.db.path().to_owned(), error))?;
             batch.put(Family::Claims, OWN_COUNTER, stored);
+
+            // New evidence of lost writes also puts the stored approvals and the policy in doubt.
             let behind = |counter: &OwnCounter| counter.behind.map(|known| known.epoch);
             if behind(&counter) > behind(&state.counter) {
                 self.write_with_loss(&mut state, batch)?;

@@ -6,17 +6,17 @@
 use std::collections::BTreeSet;
 
 use tss_wallet::audit::Entry;
-use tss_wallet::policy::{Denial, Facts, Verdict};
+use tss_wallet::policy::{Denial, Facts as PolicyInput, Verdict};
 use tss_wallet::store::{Batch, Sync};
 use tss_wallet::{Family, MemberId};
 
 use crate::env::Instant;
 use crate::error::state::StateError;
-use crate::policy::approvals::{Asked, MAX_OPEN};
 use crate::policy::enforcer::log_limits::Decided;
 use crate::policy::enforcer::participants::Participants;
 use crate::policy::enforcer::{Decision, PolicyEnforcer, State, add_reason, reserve};
-use crate::schema::approval::{Approval, Concern};
+use crate::policy::questions::{Asked, MAX_OPEN};
+use crate::schema::approval::{Concern, Question};
 use crate::schema::keys::OWN_COUNTER;
 use crate::schema::rows::encode;
 use crate::wire::refusal::Refusal;
@@ -25,75 +25,103 @@ const SIGN: Decision = Decision::Sign { logged: true };
 
 /// The operator's valid approval of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Approved {
+pub(crate) struct Approved {
     /// When the approval stops counting, in Unix time.
     pub expires: u64,
     /// The RPC user who approved.
     pub user: Option<String>,
 }
 
+/// What the policy says, before any answer is looked at.
+struct Evaluation {
+    verdict: Verdict,
+    /// The other members that must approve.
+    approvers: BTreeSet<MemberId>,
+}
+
+/// A request as the enforcer judges it.
+#[derive(Clone, Copy)]
+struct Request<'a> {
+    input: &'a PolicyInput,
+    participants: &'a Participants,
+}
+
 impl PolicyEnforcer {
     /// Evaluates the current policy and any operator answer without writing anything.
-    pub(crate) fn dry_run(&self, facts: &Facts, who: &Participants, now: u64) -> Verdict {
+    pub(crate) fn dry_run(&self, input: &PolicyInput, participants: &Participants, now: u64) -> Verdict {
         let state = self.state();
-        with_answer(&state, facts, who, evaluate(&state, facts, who).0, now).0
+        let verdict = evaluate(&state, input, participants).verdict;
+        with_answer(&state, input, participants, verdict, now)
     }
 
     /// Whether the policy puts a request to the operator.
-    pub(crate) fn asks_operator(&self, facts: &Facts, who: &Participants) -> bool {
-        matches!(evaluate(&self.state(), facts, who).0, Verdict::Ask { .. })
+    pub(crate) fn asks_operator(&self, input: &PolicyInput, participants: &Participants) -> bool {
+        matches!(evaluate(&self.state(), input, participants).verdict, Verdict::Ask { .. })
     }
 
     /// The other members whose approvals a request needs and does not have.
-    pub(crate) fn lacking_approvals(&self, facts: &Facts, who: &Participants) -> Vec<MemberId> {
-        who.lacking(&evaluate(&self.state(), facts, who).1)
+    pub(crate) fn lacking_approvals(&self, input: &PolicyInput, participants: &Participants) -> Vec<MemberId> {
+        participants.lacking(&evaluate(&self.state(), input, participants).approvers)
     }
 
     /// Decides on a request and records the decision, which is durable after the next sync. An allowed request's
     /// reservation lasts until the caller ends the attempt. `entry` is the request's audit entry; the outcome and
-    /// reason are added here. `ask` is shown to the operator if the policy requires approval.
+    /// reason are added here. `question` is shown to the operator if the policy requires approval.
     pub(crate) fn decide(
         &self,
-        facts: &Facts,
-        who: &Participants,
+        input: &PolicyInput,
+        participants: &Participants,
         mut entry: Entry,
-        ask: Approval,
+        question: Question,
     ) -> Result<Decision, StateError> {
-        let (mut state, mut batch) = (self.state(), Batch::new());
-        let (verdict, required) = evaluate(&state, facts, who);
-        let mut decision = self.consult(&mut state, &mut batch, (facts, who), verdict, &mut entry, ask)?;
-        let lacking = who.lacking(&required);
-        if decision == SIGN && !lacking.is_empty() {
-            add_reason(&mut entry, &Refusal::AwaitsApproval(lacking.clone()).to_string());
-            decision = Decision::Awaits(lacking);
-        } else if decision == SIGN && !required.is_empty() {
-            add_reason(&mut entry, &format!("signed approvals of {}", who.describe(&required)));
+        let mut state = self.state();
+        let mut batch = Batch::new();
+
+        let Evaluation { verdict, approvers } = evaluate(&state, input, participants);
+        let request = Request { input, participants };
+        let mut decision = self.consult(&mut state, &mut batch, request, verdict, &mut entry, question)?;
+
+        // This member's consent is not enough where its policy names other approvers.
+        if decision == SIGN && !approvers.is_empty() {
+            let lacking = participants.lacking(&approvers);
+            if lacking.is_empty() {
+                add_reason(&mut entry, &format!("signed approvals of {}", participants.describe(&approvers)));
+            } else {
+                add_reason(&mut entry, &Refusal::AwaitsApproval(lacking.clone()).to_string());
+                decision = Decision::Awaits(lacking);
+            }
         }
-        self.record(&mut state, batch, facts, entry, decision)
+
+        self.record(&mut state, batch, input, entry, decision)
     }
 
     /// The operator's approval of a request that another member's policy needs, or the decision that stands in its place. The
-    /// operator is asked even if this policy would sign, and is not asked if it refuses. `ask.rule` says why.
+    /// operator is asked even if this policy would sign, and is not asked if it refuses. `question.rule` says why.
     pub(crate) fn approval_for(
         &self,
-        facts: &Facts,
-        who: &Participants,
+        input: &PolicyInput,
+        participants: &Participants,
         mut entry: Entry,
-        ask: Approval,
+        question: Question,
     ) -> Result<Result<Approved, Decision>, StateError> {
-        let (mut state, mut batch) = (self.state(), Batch::new());
-        let verdict = match judge(&state, facts) {
-            Verdict::Sign { .. } => Verdict::Ask { rule: ask.rule.clone(), why: None },
-            Verdict::Ask { rule, why } => Verdict::Ask { rule: format!("{rule}; {}", ask.rule), why },
+        let mut state = self.state();
+        let mut batch = Batch::new();
+
+        // A signed approval speaks for a person, so no rule can give it.
+        let verdict = match judge(&state, input) {
+            Verdict::Sign { .. } => Verdict::Ask { rule: question.rule.clone(), why: None },
+            Verdict::Ask { rule, why } => Verdict::Ask { rule: format!("{rule}; {}", question.rule), why },
             refusal @ Verdict::Refuse(_) => refusal,
         };
-        match self.consult(&mut state, &mut batch, (facts, who), verdict, &mut entry, ask)? {
+
+        let request = Request { input, participants };
+        match self.consult(&mut state, &mut batch, request, verdict, &mut entry, question)? {
             Decision::Sign { .. } => {
-                let row = state.approvals.all.get(&facts.request);
+                let row = state.questions.all.get(&input.request);
                 let approved = row.map(|row| Approved { expires: row.expires, user: row.users.answered.clone() });
                 Ok(approved.ok_or(Decision::Refuse(Denial::NoRule)))
             }
-            decision => self.record(&mut state, batch, facts, entry, decision).map(Err),
+            decision => self.record(&mut state, batch, input, entry, decision).map(Err),
         }
     }
 
@@ -102,32 +130,38 @@ impl PolicyEnforcer {
         &self,
         state: &mut State,
         batch: &mut Batch,
-        (facts, who): (&Facts, &Participants),
+        request: Request<'_>,
         verdict: Verdict,
         entry: &mut Entry,
-        mut ask: Approval,
+        mut question: Question,
     ) -> Result<Decision, StateError> {
-        let (decision, reason) = match with_answer(state, facts, who, verdict, entry.time) {
-            (Verdict::Sign { rule }, false) => (SIGN, format!("rule \"{rule}\"")),
-            (Verdict::Sign { rule }, true) => (SIGN, format!("approved by the operator, rule \"{rule}\"")),
-            (Verdict::Refuse(denial), _) => {
-                let closest = (denial == Denial::NoRule).then(|| state.closest_rule(facts)).flatten();
+        let Request { input, participants } = request;
+        let needs_operator = matches!(verdict, Verdict::Ask { .. });
+
+        let (decision, reason) = match with_answer(state, input, participants, verdict, entry.time) {
+            Verdict::Sign { rule } if needs_operator => (SIGN, format!("approved by the operator, rule \"{rule}\"")),
+            Verdict::Sign { rule } => (SIGN, format!("rule \"{rule}\"")),
+            Verdict::Refuse(denial) => {
+                let closest = if denial == Denial::NoRule { state.closest_rule(input) } else { None };
                 let reason = closest.map_or_else(|| denial.to_string(), |closest| closest.for_operator().to_string());
                 (Decision::Refuse(denial), reason)
             }
-            (Verdict::Ask { rule, why }, _) => {
-                let concerns = concerns_of(who, why);
+            Verdict::Ask { rule, why } => {
+                // The question stores what the operator is shown, because an approval covers only that.
+                let concerns = concerns_of(participants, why);
                 let shown = Vec::from_iter(concerns.iter().map(Concern::to_string)).join("; ");
-                ask.rule = if shown.is_empty() { rule } else { format!("{rule}: {shown}") };
-                ask.concerns = Some(concerns);
-                ask.users.asked = Vec::from_iter(who.user_on(&who.me).map(str::to_owned));
-                let reason = format!("rule \"{}\"", ask.rule);
-                match state.approvals.ask(batch, facts.request, ask).map_err(|error| self.failed(error))? {
+                question.rule = if shown.is_empty() { rule } else { format!("{rule}: {shown}") };
+                question.concerns = Some(concerns);
+                question.users.asked = Vec::from_iter(participants.user_on(&participants.me).map(str::to_owned));
+
+                let reason = format!("rule \"{}\"", question.rule);
+                match state.questions.ask(batch, input.request, question).map_err(|error| self.failed(error))? {
                     Some(asked) => (Decision::Wait(asked), reason),
                     None => (Decision::Crowded, Refusal::TooManyApprovals.to_string()),
                 }
             }
         };
+
         add_reason(entry, &reason);
         Ok(decision)
     }
@@ -137,40 +171,58 @@ impl PolicyEnforcer {
         &self,
         state: &mut State,
         mut batch: Batch,
-        facts: &Facts,
+        input: &PolicyInput,
         mut entry: Entry,
         mut decision: Decision,
     ) -> Result<Decision, StateError> {
+        entry.set_outcome(match decision {
+            Decision::Sign { .. } | Decision::Repeated => "sign",
+            Decision::Refuse(_) | Decision::Crowded => "refuse",
+            Decision::Wait(_) => "ask",
+            Decision::Awaits(_) => "wait",
+        });
+
         // A wait is logged only when it begins: the request is resubmitted every few seconds.
-        let (outcome, news) = match &decision {
-            Decision::Sign { .. } | Decision::Repeated => ("sign", true),
-            Decision::Refuse(_) | Decision::Crowded => ("refuse", true),
-            Decision::Wait(Asked { opened, .. }) => ("ask", *opened),
-            Decision::Awaits(_) => ("wait", begins_to_wait(state, facts.request)),
+        let needs_entry = match &decision {
+            Decision::Wait(asked) => asked.opened,
+            Decision::Awaits(_) => begins_to_wait(state, input.request),
+            _ => true,
         };
-        entry.set_outcome(outcome);
-        let (mut head, mut counter) = (state.head, state.counter.clone());
-        let signs = decision == SIGN;
-        if signs {
+
+        // The counter covers each permission, so that a rollback to before it is detectable.
+        let is_allowed = decision == SIGN;
+        let mut counter = state.counter.clone();
+        if is_allowed {
             counter = counter.next();
             batch.put(Family::Claims, OWN_COUNTER, encode(&counter).map_err(|error| self.failed(error))?);
         }
-        let (decided, unlogged) = match (signs, state.book.has_left(&facts.request)) {
-            (true, true) => (Decided::Repeated, Decision::Repeated),
-            (true, false) => (Decided::Allowed, Decision::Sign { logged: false }),
-            (false, _) => (Decided::Refused, decision.clone()),
-        };
-        if news && state.refusals.admit(decided, &mut entry, Instant::now()) {
-            head = self.append_to(&mut batch, &head, &entry)?;
+
+        // The log's rate limit can hold an entry back, and never changes whether a request is allowed.
+        let kind = if !is_allowed {
+            Decided::Refused
+        } else if state.book.has_left(&input.request) {
+            Decided::Repeated
         } else {
-            decision = unlogged;
+            Decided::Allowed
+        };
+        let mut head = state.head;
+        if needs_entry && state.log_limits.admit(kind, &mut entry, Instant::now()) {
+            head = self.append_to(&mut batch, &head, &entry)?;
+        } else if kind == Decided::Repeated {
+            decision = Decision::Repeated;
+        } else if kind == Decided::Allowed {
+            decision = Decision::Sign { logged: false };
         }
+
         // The gate must remember that the operator was asked.
-        let opens = matches!(decision, Decision::Wait(Asked { opened: true, .. }));
-        self.db.write(&batch, if opens { Sync::Yes } else { Sync::No })?;
-        (state.head, state.counter) = (head, counter);
-        if signs && let Some((reservation, _)) = reserve(state, facts) {
-            state.book.hold(facts.request, reservation, facts.coordinator);
+        let opens_question = matches!(decision, Decision::Wait(Asked { opened: true, .. }));
+        self.db.write(&batch, if opens_question { Sync::Yes } else { Sync::No })?;
+        state.head = head;
+        state.counter = counter;
+
+        // Concurrent requests must see this one in the limits while it is being signed.
+        if is_allowed && let Some((reservation, _)) = reserve(state, input) {
+            state.book.hold(input.request, reservation, input.coordinator);
         }
         Ok(decision)
     }
@@ -186,82 +238,116 @@ fn begins_to_wait(state: &mut State, request: [u8; 32]) -> bool {
     is_new
 }
 
-fn judge(state: &State, facts: &Facts) -> Verdict {
+fn judge(state: &State, input: &PolicyInput) -> Verdict {
     match &state.policy {
-        Some(policy) => policy.judge(facts, &state.book),
+        Some(policy) => policy.judge(input, &state.book),
         None => Verdict::Refuse(Denial::NoPolicy),
     }
 }
 
-/// The policy's verdict, and the other members that must approve. A delegated request is judged twice: as its coordinator's,
-/// and as a request of the member that made it.
-fn evaluate(state: &State, facts: &Facts, who: &Participants) -> (Verdict, BTreeSet<MemberId>) {
-    let refuse = |denial| (Verdict::Refuse(denial), BTreeSet::new());
+/// Applies the policy to a request and its participants. A member without a policy refuses everything.
+fn evaluate(state: &State, input: &PolicyInput, participants: &Participants) -> Evaluation {
+    let refuse = |denial| Evaluation { verdict: Verdict::Refuse(denial), approvers: BTreeSet::new() };
     let Some(policy) = &state.policy else { return refuse(Denial::NoPolicy) };
-    let mut verdict = policy.judge(facts, &state.book);
-    let mut required = policy.operators_for(who.me, facts, &state.book);
-    if who.origin != facts.coordinator {
-        let as_asked = Facts { coordinator: who.origin, ..facts.clone() };
-        required.extend(policy.operators_for(who.me, &as_asked, &state.book));
-        verdict = match (verdict, policy.judge(&as_asked, &state.book)) {
-            (doubting @ Verdict::Ask { why: Some(_), .. }, Verdict::Ask { .. }) => doubting,
-            (stricter @ Verdict::Refuse(_), _) | (stricter, Verdict::Sign { .. }) | (_, stricter) => stricter,
-        };
+
+    let mut verdict = policy.judge(input, &state.book);
+    let mut approvers = policy.operators_for(participants.me, input, &state.book);
+
+    // A delegated request is also judged as its origin's, so that delegating evades no rule about who asks.
+    let is_delegated = participants.origin != input.coordinator;
+    if is_delegated {
+        let as_origin = PolicyInput { coordinator: participants.origin, ..input.clone() };
+        approvers.extend(policy.operators_for(participants.me, &as_origin, &state.book));
+        verdict = stricter(verdict, policy.judge(&as_origin, &state.book));
     }
-    let needs_operator = required.remove(&who.me) || who.origin != facts.coordinator || !who.concerns.is_empty();
-    let verdict = match (verdict, needs_operator) {
-        (Verdict::Refuse(denial), _) => return refuse(denial),
-        (Verdict::Sign { rule }, true) => Verdict::Ask { rule, why: None },
-        (verdict, _) => verdict,
+
+    // This member's operator answers a question here, and sends no signed approval.
+    let is_named_approver = approvers.remove(&participants.me);
+    let needs_operator = is_named_approver || is_delegated || !participants.concerns.is_empty();
+    let verdict = match verdict {
+        Verdict::Refuse(denial) => return refuse(denial),
+        Verdict::Sign { rule } if needs_operator => Verdict::Ask { rule, why: None },
+        verdict => verdict,
     };
-    match required.iter().find_map(|member| who.obstacle(policy, member, &required)) {
+
+    // Refuse at once, instead of waiting for an approval that cannot count.
+    match approvers.iter().find_map(|member| participants.obstacle(policy, member, &approvers)) {
         Some(denial) => refuse(denial),
-        None => (verdict, required),
+        None => Evaluation { verdict, approvers },
     }
 }
 
-fn concerns_of(who: &Participants, doubt: Option<Denial>) -> Vec<Concern> {
-    doubt.map(Concern::Policy).into_iter().chain(who.concerns.iter().cloned()).collect()
+/// Refusing is stricter than asking, and asking is stricter than signing.
+fn stricter(first: Verdict, second: Verdict) -> Verdict {
+    match (&first, &second) {
+        (Verdict::Refuse(_), _) | (_, Verdict::Sign { .. }) => first,
+        // The operator must get to see the policy's objection.
+        (Verdict::Ask { why: Some(_), .. }, Verdict::Ask { .. }) => first,
+        _ => second,
+    }
 }
 
-/// A verdict after the operator's answer, and whether an approval has changed it. A rejection overrides every verdict.
-fn with_answer(state: &State, facts: &Facts, who: &Participants, verdict: Verdict, now: u64) -> (Verdict, bool) {
-    match (state.approvals.answer(&facts.request, now), verdict) {
-        (Some(Err(reason)), _) => (Verdict::Refuse(Denial::Rejected(reason)), false),
-        (Some(Ok(())), Verdict::Ask { rule, why }) if approval_counts(state, facts, who, why.clone()) => {
-            (Verdict::Sign { rule }, true)
+fn concerns_of(participants: &Participants, doubt: Option<Denial>) -> Vec<Concern> {
+    doubt.map(Concern::Policy).into_iter().chain(participants.concerns.iter().cloned()).collect()
+}
+
+/// A verdict after the operator's answer. A rejection overrides every verdict. An approval never overrides a refusal.
+fn with_answer(state: &State, input: &PolicyInput, participants: &Participants, verdict: Verdict, now: u64) -> Verdict {
+    let Some(answer) = state.questions.answer(&input.request, now) else { return verdict };
+    if let Err(reason) = answer {
+        return Verdict::Refuse(Denial::Rejected(reason));
+    }
+
+    match verdict {
+        Verdict::Ask { rule, why } if approval_counts(state, input, participants, why.clone()) => {
+            Verdict::Sign { rule }
         }
-        (_, verdict) => (verdict, false),
+        verdict => verdict,
     }
 }
 
 /// An approval counts if the operator was shown every concern, and is a distinct approver where the policy needs one. Both can
 /// change after the approval.
-fn approval_counts(state: &State, facts: &Facts, who: &Participants, doubt: Option<Denial>) -> bool {
-    state.approvals.all.get(&facts.request).is_some_and(|row| {
-        let has_another_part = |user: &String| {
-            let has_asked = row.users.asked.contains(user) || who.user_on(&who.me) == Some(user);
-            (has_asked && state.wants_distinct_approver())
-                || (who.has_approved_elsewhere(user) && state.counts_users_once())
-        };
-        let is_void = row.users.answered.as_ref().is_some_and(has_another_part);
-        !is_void && concerns_of(who, doubt).iter().all(|concern| row.shows(concern))
-    })
+fn approval_counts(state: &State, input: &PolicyInput, participants: &Participants, doubt: Option<Denial>) -> bool {
+    let Some(question) = state.questions.all.get(&input.request) else { return false };
+
+    // One person must not fill two of the roles that the policy keeps apart.
+    if let Some(approver) = &question.users.answered {
+        let has_asked =
+            question.users.asked.contains(approver) || participants.user_on(&participants.me) == Some(approver);
+        if has_asked && state.wants_distinct_approver() {
+            return false;
+        }
+        if participants.has_approved_elsewhere(approver) && state.counts_users_once() {
+            return false;
+        }
+    }
+
+    concerns_of(participants, doubt).iter().all(|concern| question.shows(concern))
 }
 
 /// Checks that the policy and the answers allow releasing a partial signature at `now`.
-pub(super) fn check_still_allowed(state: &State, facts: &Facts, who: &Participants, now: u64) -> Result<(), Refusal> {
-    let (verdict, required) = evaluate(state, facts, who);
-    match with_answer(state, facts, who, verdict, now).0 {
+pub(super) fn check_still_allowed(
+    state: &State,
+    input: &PolicyInput,
+    participants: &Participants,
+    now: u64,
+) -> Result<(), Refusal> {
+    let Evaluation { verdict, approvers } = evaluate(state, input, participants);
+    match with_answer(state, input, participants, verdict, now) {
         Verdict::Sign { .. } => {}
         Verdict::Refuse(denial) | Verdict::Ask { why: Some(denial), .. } => return Err(Refusal::Policy(denial)),
         // The next attempt asks the operator.
-        Verdict::Ask { .. } if state.approvals.all.contains_key(&facts.request) || !who.concerns.is_empty() => {
+        Verdict::Ask { .. }
+            if state.questions.all.contains_key(&input.request) || !participants.concerns.is_empty() =>
+        {
             return Err(Refusal::NeedsApproval);
         }
         Verdict::Ask { .. } => return Err(Refusal::Policy(Denial::NoRule)),
     }
-    let lacking = who.lacking(&required);
+
+    // A signed approval may have expired or been retracted since the first decision.
+    let lacking = participants.lacking(&approvers);
     if lacking.is_empty() { Ok(()) } else { Err(Refusal::AwaitsApproval(lacking)) }
 }
 

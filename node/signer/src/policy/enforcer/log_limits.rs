@@ -59,6 +59,7 @@ impl LogLimits {
     /// next may be omitted, because that count is in memory only.
     pub(crate) fn admit(&mut self, decided: Decided, entry: &mut Entry, now: Instant) -> bool {
         self.lately.retain(|_, (_, at)| now.saturating_duration_since(*at) < REFUSAL_LOG_INTERVAL);
+
         let about = (entry.member, entry.txid);
         let is_same = |logged: &Entry| Entry { time: entry.time, session: entry.session, ..logged.clone() } == *entry;
         if decided != Decided::Refused {
@@ -66,6 +67,8 @@ impl LogLimits {
         } else if self.lately.get(&about).is_some_and(|(logged, _)| is_same(logged)) {
             return false;
         }
+
+        // The bucket gains one token a second, and an entry costs `seconds` tokens.
         let (at_once, seconds) = decided.rate();
         let full = || Account { bucket: Bucket::of(at_once * seconds, 1, now), left_out: 0 };
         let Account { bucket, left_out } = self.accounts.entry((entry.member, decided)).or_insert_with(full);
@@ -73,18 +76,22 @@ impl LogLimits {
             *left_out += 1;
             return false;
         }
+
         let what = match decided {
             Decided::Repeated => "signatures of what was signed already",
             Decided::Allowed => "allowed requests",
             Decided::Refused => {
                 self.lately.insert(about, (entry.clone(), now));
                 entry.detail = entry.detail.chars().take(MAX_REFUSAL_TEXT).collect();
-                if !{ *bucket }.take_many(seconds, now) {
+                // A copy tells whether the next refusal would be logged, and spends no token.
+                let mut trial = *bucket;
+                if !trial.take_many(seconds, now) {
                     entry.detail.push_str(&format!("; further refusals within {seconds} s are only counted"));
                 }
                 "refusals"
             }
         };
+
         let before = std::mem::take(left_out);
         if before > 0 {
             entry.detail.push_str(&format!("; {before} {what} before it are not written down"));
@@ -140,10 +147,10 @@ mod tests {
 
     #[test]
     fn refusals_that_are_left_out_of_the_log_are_counted_in_it() {
-        let (now, mut refusals) = (Instant::now(), LogLimits::default());
+        let (now, mut log_limits) = (Instant::now(), LogLimits::default());
         let mut admit = |member: u8, seconds: u32| {
             let mut entry = Entry { request: Some(rand::random()), ..entry(member, &"x".repeat(2 * MAX_REFUSAL_TEXT)) };
-            let is_written = refusals.admit(Decided::Refused, &mut entry, now + Duration::from_secs(seconds.into()));
+            let is_written = log_limits.admit(Decided::Refused, &mut entry, now + Duration::from_secs(seconds.into()));
             is_written.then(|| entry.detail.split_off(MAX_REFUSAL_TEXT))
         };
         let (plain, last) = (Some(String::new()), "; further refusals within 10 s are only counted");
@@ -159,10 +166,10 @@ mod tests {
 
     #[test]
     fn what_is_refused_again_and_again_while_a_payment_waits_is_written_down_once_a_minute() {
-        let (now, mut refusals) = (Instant::now(), LogLimits::default());
+        let (now, mut log_limits) = (Instant::now(), LogLimits::default());
         let mut admit = |decided, (member, txid, why): (u8, u8, &str), seconds| {
             let mut entry = Entry { txid: Some(Txid::from_byte_array([txid; 32])), ..entry(member, why) };
-            refusals.admit(decided, &mut entry, now + Duration::from_secs(seconds))
+            log_limits.admit(decided, &mut entry, now + Duration::from_secs(seconds))
         };
         let same = (1, 1, "taken");
         assert_eq!([0, 3, 59, 60].map(|seconds| admit(Decided::Refused, same, seconds)), [true, false, false, true]);
@@ -172,9 +179,9 @@ mod tests {
         assert!(admit(Decided::Allowed, same, 60) && admit(Decided::Refused, same, 60), "the last word is true");
         let mut named =
             Entry { request: Some([1; 32]), txid: Some(Txid::from_byte_array([1; 32])), ..entry(1, "taken") };
-        assert!(refusals.admit(Decided::Refused, &mut named, now + REFUSAL_LOG_INTERVAL), "under another name");
+        assert!(log_limits.admit(Decided::Refused, &mut named, now + REFUSAL_LOG_INTERVAL), "under another name");
         let unseen =
-            [1, 2].map(|time| refusals.admit(Decided::Refused, &mut Entry { time, ..entry(1, "locked") }, now));
+            [1, 2].map(|time| log_limits.admit(Decided::Refused, &mut Entry { time, ..entry(1, "locked") }, now));
         assert_eq!(unseen, [true, false], "without a transaction");
     }
 }

@@ -9,7 +9,7 @@ use tss_wallet::{Family, WalletDb};
 
 use crate::error::state::StateError;
 use crate::policy::enforcer::{PolicyEnforcer, State};
-use crate::schema::approval::{Answer, Approval};
+use crate::schema::approval::{Answer, Question};
 use crate::schema::keys::{APPROVAL_PREFIX, POLICY_UNCONFIRMED};
 
 /// Whether the policy in force is known to be the operator's latest.
@@ -37,14 +37,14 @@ pub fn drop_approvals(db: &WalletDb) -> Result<(), StateError> {
     Ok(())
 }
 
-fn is_approved(row: &Approval) -> bool {
+fn is_approved(row: &Question) -> bool {
     row.answer == Some(Answer::Approved)
 }
 
 /// Returns whether there are any.
 fn delete_approvals(db: &WalletDb, batch: &mut Batch) -> Result<bool, StateError> {
     let mut rows = db.rows_with_prefix(Family::Claims, APPROVAL_PREFIX)?;
-    rows.retain(|(_, row)| Approval::from_row(row).as_ref().is_some_and(is_approved));
+    rows.retain(|(_, row)| Question::from_row(row).as_ref().is_some_and(is_approved));
     for (key, _) in &rows {
         batch.delete(Family::Claims, key.as_slice());
     }
@@ -81,14 +81,17 @@ impl PolicyEnforcer {
     /// Durably writes a batch that records lost writes, together with their consequences.
     pub(super) fn write_with_loss(&self, state: &mut State, mut batch: Batch) -> Result<(), StateError> {
         delete_approvals(&self.db, &mut batch)?;
+
+        // A policy that the operator has confirmed since the start is newer than any lost write.
         let is_in_doubt = state.policy_trust == PolicyTrust::Stored;
         if is_in_doubt {
             batch.put(Family::Claims, POLICY_UNCONFIRMED, Vec::new());
         }
         self.db.write(&batch, Sync::Yes)?;
-        let approvals = &mut state.approvals;
-        approvals.all.retain(|_, row| !is_approved(row));
-        approvals.last_asked.retain(|request, _| approvals.all.contains_key(request));
+
+        let questions = &mut state.questions;
+        questions.all.retain(|_, row| !is_approved(row));
+        questions.last_asked.retain(|request, _| questions.all.contains_key(request));
         if is_in_doubt {
             state.policy_trust = PolicyTrust::Unconfirmed;
         }

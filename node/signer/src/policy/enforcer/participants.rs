@@ -17,7 +17,7 @@ pub(crate) struct Participants {
     pub origin: MemberId,
     /// The RPC user who made the request there.
     pub user: Option<String>,
-    /// The members that can approve: those of the roster that are not suspended here.
+    /// The members that can approve: those of the roster that are neither suspended here nor removed.
     pub eligible: BTreeSet<MemberId>,
     /// The other members whose signed approvals were verified, each with the user who approved.
     pub approvals: BTreeMap<MemberId, Option<String>>,
@@ -74,22 +74,26 @@ impl Participants {
         member: &MemberId,
         required: &BTreeSet<MemberId>,
     ) -> Option<Denial> {
-        let approver = self.approvals.get(member).and_then(Option::as_deref);
-        let why = if !self.eligible.contains(member) {
-            ", which is suspended there or no longer a member".to_owned()
-        } else if !self.can_collect {
-            " (upgrade Keyless on the member that asks, so that it collects approvals)".to_owned()
-        } else {
-            let user = approver.filter(|_| policy.counts_users_once())?;
-            if policy.restrictions.approvals.distinct_approver && self.user_on(member) == Some(user) {
-                format!(" by another user than \"{user}\", who made the request")
-            } else if self.gave_approval(user, |other| other != member && required.contains(other)) {
-                format!(" by another user than \"{user}\", who has also approved it on another member")
-            } else {
-                return None;
-            }
-        };
-        Some(Denial::approval(&format!("{}{why}", peer_name(member))))
+        let denial = |why: &str| Some(Denial::approval(&format!("{}{why}", peer_name(member))));
+        if !self.eligible.contains(member) {
+            return denial(", which is suspended there or no longer a member");
+        }
+        if !self.can_collect {
+            return denial(" (upgrade Keyless on the member that asks, so that it collects approvals)");
+        }
+
+        // An approval that has arrived is void if its user has a second role, and the policy forbids that.
+        if !policy.counts_users_once() {
+            return None;
+        }
+        let user = self.approvals.get(member)?.as_deref()?;
+        if policy.restrictions.approvals.distinct_approver && self.user_on(member) == Some(user) {
+            return denial(&format!(" by another user than \"{user}\", who made the request"));
+        }
+        if self.gave_approval(user, |other| other != member && required.contains(other)) {
+            return denial(&format!(" by another user than \"{user}\", who has also approved it on another member"));
+        }
+        None
     }
 
     /// The approvals of `required`, for the audit log.

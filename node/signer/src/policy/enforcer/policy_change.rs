@@ -63,6 +63,7 @@ impl PolicyEnforcer {
     ) -> Result<u64, FactError> {
         let _changing = self.changing_policy.lock();
         let version = self.apply_or_schedule(me, new, now, describe, announce)?;
+
         // While new rules wait for the delay, the old ones may allow what the operator no longer wants.
         let current = self.full_policy();
         if current.is_some_and(|current| new.loosenings_on(me, &current, &peer_name).is_empty()) {
@@ -80,25 +81,36 @@ impl PolicyEnforcer {
         announce: Announce<'_>,
     ) -> Result<u64, FactError> {
         let mut version = self.policy_version();
+
         // A script that keeps applying its configuration must not restart the delay.
         if self.policy_delay().1.is_some_and(|(_, scheduled)| scheduled == *new) {
             return Ok(version);
         }
         self.unschedule(now, announce)?;
-        let old = self.full_policy();
+
         // A member's first policy is part of its setup.
-        let changes = old.as_ref().map(|old| old.loosenings_on(me, new, &peer_name)).unwrap_or_default();
-        let Some(old) = old.filter(|_| !changes.is_empty()) else {
+        let Some(old) = self.full_policy() else {
             return Ok(self.put_in_force(me, new, &describe(new), now)?);
         };
+
+        // A policy that allows nothing new needs neither an announcement nor a delay.
+        let changes = old.loosenings_on(me, new, &peer_name);
+        if changes.is_empty() {
+            return Ok(self.put_in_force(me, new, &describe(new), now)?);
+        }
+
+        // The old policy's delay counts, or a thief would set the delay to zero in the same change.
         if old.loosening_delay_seconds == 0 {
             announce(Some(&Loosening { version: version.saturating_add(1), effective: now, changes }))?;
             return Ok(self.put_in_force(me, new, &describe(new), now)?);
         }
+
+        // What the new policy tightens does not wait for what it loosens.
         let tightened = old.tightened_on(me, new);
         if tightened != old {
             version = self.put_in_force(me, &tightened, &describe(&tightened), now)?;
         }
+
         let next = version.saturating_add(1);
         let effective = now.saturating_add(old.loosening_delay_seconds);
         announce(Some(&Loosening { version: next, effective, changes }))?;
@@ -116,9 +128,12 @@ impl PolicyEnforcer {
     pub fn apply_scheduled_policy(&self, me: MemberId, clock: impl FnOnce() -> u64) -> Result<Option<u64>, StateError> {
         let _changing = self.changing_policy.lock();
         let effective = self.state().scheduled.as_ref().map(|scheduled| scheduled.effective);
-        let Some(now) = effective.and_then(|effective| Some(clock()).filter(|now| *now >= effective)) else {
+        let Some(effective) = effective else { return Ok(None) };
+        let now = clock();
+        if now < effective {
             return Ok(None);
-        };
+        }
+
         let due = self.state().scheduled.clone();
         due.map(|due| self.put_in_force(me, &due.next, &due.description, now)).transpose()
     }
@@ -138,16 +153,22 @@ impl PolicyEnforcer {
         let mut state = self.state();
         let version = state.version.saturating_add(1);
         let mut batch = policy_rows::writes(&self.db, version, new)?;
+
+        // The change tightens something if going back would loosen something.
         if state.policy.as_ref().is_some_and(|old| !new.loosenings_on(me, old, &peer_name).is_empty()) {
             batch.put(Family::Claims, POLICY_TIGHTENED, encoded(&self.db, &version)?);
         }
+
         self.write_policy(&mut state, batch, &entry(now, "set", format!("version {version}: {description}")))?;
-        (state.version, state.policy, state.scheduled) = (version, Some(new.clone()), None);
+        state.version = version;
+        state.policy = Some(new.clone());
+        state.scheduled = None;
         Ok(version)
     }
 
     fn schedule(&self, scheduled: Scheduled, now: u64) -> Result<(), StateError> {
-        let (mut state, batch) = (self.state(), policy_rows::scheduling(&self.db, &scheduled)?);
+        let mut state = self.state();
+        let batch = policy_rows::scheduling(&self.db, &scheduled)?;
         let detail = format!("for time {}: {}", scheduled.effective, scheduled.description);
         self.write_policy(&mut state, batch, &entry(now, "scheduled", detail))?;
         state.scheduled = Some(scheduled);
@@ -155,7 +176,8 @@ impl PolicyEnforcer {
     }
 
     fn unschedule(&self, now: u64, announce: Announce<'_>) -> Result<bool, StateError> {
-        let (mut state, batch) = (self.state(), policy_rows::unscheduling());
+        let mut state = self.state();
+        let batch = policy_rows::unscheduling();
         let Some(effective) = state.scheduled.as_ref().map(|scheduled| scheduled.effective) else { return Ok(false) };
         self.write_policy(
             &mut state,
@@ -164,6 +186,7 @@ impl PolicyEnforcer {
         )?;
         state.scheduled = None;
         drop(state);
+
         // This failure must not hold up a tightening.
         if let Err(error) = announce(None) {
             tracing::warn!(%error, "the other members could not be told that the change of policy is cancelled");

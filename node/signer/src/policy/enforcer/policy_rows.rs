@@ -15,7 +15,7 @@ use tss_wallet::policy::{Extensions, FullPolicy, REGISTERED_DESCRIPTORS, Restric
 use tss_wallet::store::Batch;
 use tss_wallet::{Family, WalletDb};
 
-use crate::error::state::{GuardError, StateError};
+use crate::error::state::{EnforcerError, StateError};
 use crate::policy::enforcer::initial_policy;
 use crate::schema::keys::{
     DELAYED_POLICY, FULL_POLICY, POLICY, RESTRICTED_POLICY, SCHEDULED_FULL_POLICY, SCHEDULED_POLICY,
@@ -35,7 +35,7 @@ pub(super) struct Scheduled {
 }
 
 fn row<T>(db: &WalletDb, key: &[u8], decode: impl FnOnce(&[u8]) -> Option<T>) -> Result<Option<T>, StateError> {
-    let damaged = || StateError::Guard(db.path().to_owned(), GuardError::Policy);
+    let damaged = || StateError::Enforcer(db.path().to_owned(), EnforcerError::Policy);
     db.get(Family::Claims, key)?.map(|stored| decode(&stored).ok_or_else(damaged)).transpose()
 }
 
@@ -43,7 +43,8 @@ fn row<T>(db: &WalletDb, key: &[u8], decode: impl FnOnce(&[u8]) -> Option<T>) ->
 /// unknown.
 fn extended<T: DeserializeOwned>(
     db: &WalletDb,
-    [key, released]: [&[u8]; 2],
+    key: &[u8],
+    released: &[u8],
     is_current: impl Fn(&T) -> bool,
 ) -> Result<Option<(T, Option<Extensions>)>, StateError> {
     let with_fields = row(db, key, |stored| {
@@ -51,12 +52,14 @@ fn extended<T: DeserializeOwned>(
         Some((value, Extensions::from_fields(&fields).ok()?))
     })?;
     let without = row(db, released, |stored| Some((postcard::from_bytes(stored).ok()?, Some(Extensions::default()))))?;
+
     // The released row can be current beside the other only if an earlier release wrote it later.
     Ok([without, with_fields].into_iter().flatten().find(|(value, _)| is_current(value)))
 }
 
 fn with_fields(db: &WalletDb, value: impl Serialize, extensions: &Extensions) -> Result<Vec<u8>, StateError> {
-    let fields = extensions.to_fields().map_err(|_| StateError::Guard(db.path().to_owned(), GuardError::Encode))?;
+    let fields =
+        extensions.to_fields().map_err(|_| StateError::Enforcer(db.path().to_owned(), EnforcerError::Encode))?;
     encoded(db, &(value, fields))
 }
 
@@ -67,9 +70,11 @@ pub(super) fn read(db: &WalletDb, network: Network) -> Result<(u64, Option<FullP
         None => initial_policy::establish(db, network)?,
     };
     let version = plain.version;
+
     // After a downgrade, an earlier release may have set a newer policy.
-    let full = extended(db, [FULL_POLICY, DELAYED_POLICY], |full: &PolicyRow| full.version == version)?;
+    let full = extended(db, FULL_POLICY, DELAYED_POLICY, |full: &PolicyRow| full.version == version)?;
     let restricted = row(db, RESTRICTED_POLICY, VersionedPolicy::read_restricted)?;
+
     let (plain, restrictions) = match (full, restricted) {
         (Some((full, Some(extensions))), _) => return Ok((version, Some(full.full().with_extensions(extensions)))),
         (Some((_, None)), _) => {
@@ -88,7 +93,7 @@ pub(super) fn read(db: &WalletDb, network: Network) -> Result<(u64, Option<FullP
 /// The scheduled policy, unless an earlier release has set another since.
 pub(super) fn read_scheduled(db: &WalletDb, version_in_force: u64) -> Result<Option<Scheduled>, StateError> {
     let is_current = |scheduled: &ScheduledPolicy| scheduled.next.version > version_in_force;
-    let found = extended(db, [SCHEDULED_FULL_POLICY, SCHEDULED_POLICY], is_current)?;
+    let found = extended(db, SCHEDULED_FULL_POLICY, SCHEDULED_POLICY, is_current)?;
     Ok(found.and_then(|(ScheduledPolicy { effective, description, next }, extensions)| {
         Some(Scheduled {
             effective,
@@ -121,12 +126,16 @@ pub(super) fn writes(db: &WalletDb, version: u64, full: &FullPolicy) -> Result<B
     for key in [RESTRICTED_POLICY, DELAYED_POLICY, FULL_POLICY] {
         batch.delete(Family::Claims, key);
     }
+
+    // This list only grows: a descriptor that the policy drops may still have coins.
     if !full.extensions.descriptors.is_empty() {
         let before =
             row(db, REGISTERED_DESCRIPTORS, |stored| String::from_utf8(stored.to_vec()).ok())?.unwrap_or_default();
         let all = BTreeSet::from_iter(before.lines().chain(full.extensions.descriptors.iter().map(String::as_str)));
         batch.put(Family::Claims, REGISTERED_DESCRIPTORS, Vec::from_iter(all).join("\n").into_bytes());
     }
+
+    // The row that every release reads gets the policy only if no setting would be lost there.
     let is_plain = *full == FullPolicy::new(full.policy.clone(), Restrictions::default(), 0);
     if !is_plain {
         let row = PolicyRow::new(version, full.clone());

@@ -42,6 +42,7 @@ impl PolicyEnforcer {
         if end.saturating_sub(start) < MIN_STEP {
             return Ok(());
         }
+
         let end = end.min(start + MAX_STEP);
         let mut batch = Batch::new();
         for number in start..end {
@@ -60,8 +61,8 @@ impl PolicyEnforcer {
 
     fn released_in(&self, number: u64) -> Result<Option<Txid>, StateError> {
         let (_, entry) = self.entry(number)?;
-        Ok(entry
-            .txid
-            .filter(|_| entry.kind == audit::Kind::Signed && audit::split_outcome(&entry.outcome).0 == "share"))
+        let (outcome, _) = audit::split_outcome(&entry.outcome);
+        let is_release = entry.kind == audit::Kind::Signed && outcome == "share";
+        Ok(if is_release { entry.txid } else { None })
     }
 }

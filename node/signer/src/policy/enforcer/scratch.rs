@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bitcoin::hashes::Hash;
 use bitcoin::{Amount, Network, OutPoint, Txid};
 use tempfile::TempDir;
-use tss_wallet::policy::{Facts, Spend, Subject};
+use tss_wallet::policy::{Facts as PolicyInput, Spend, Subject as PolicySubject};
 use tss_wallet::store::{Batch, Sync};
 use tss_wallet::{Family, MemberId, WalletDb};
 
@@ -44,7 +44,7 @@ impl Scratch {
 }
 
 /// Payments of one coin to different recipients, which member 2 asks for at the block time 1,000.
-pub(super) fn payment(number: u8) -> Facts {
+pub(super) fn payment(number: u8) -> PolicyInput {
     let spend = Spend {
         txid: Txid::from_byte_array([number; 32]),
         inputs: vec![OutPoint::null()],
@@ -59,8 +59,8 @@ pub(super) fn payment(number: u8) -> Facts {
         unproven_prevout: None,
         may_sign_text: false,
     };
-    let (request, subject) = ([number; 32], Subject::Transaction(spend));
-    Facts {
+    let (request, subject) = ([number; 32], PolicySubject::Transaction(spend));
+    PolicyInput {
         request,
         coordinator: MemberId([2; 32]),
         subject,

@@ -19,8 +19,8 @@ fn set(enforcer: &PolicyEnforcer, policy: &FullPolicy) {
     enforcer.change_policy(ME, policy, NOW, &|_| String::new(), &|_| Ok(())).unwrap();
 }
 
-fn spend_of(facts: &Facts) -> Spend {
-    let Subject::Transaction(spend) = &facts.subject else { unreachable!() };
+fn spend_of(facts: &PolicyInput) -> Spend {
+    let PolicySubject::Transaction(spend) = &facts.subject else { unreachable!() };
     spend.clone()
 }
 
@@ -34,7 +34,7 @@ fn the_status_shows_the_version_and_what_counts_against_limits_and_budgets() {
     policy.extensions.fee_budgets.insert("only".to_owned(), Limit { amount: Amount::ONE_BTC, window_seconds: 90 });
     set(&enforcer, &policy);
     let mut renewal = payment(1);
-    renewal.subject = Subject::Transaction(Spend { recipients: Vec::new(), ..spend_of(&renewal) });
+    renewal.subject = PolicySubject::Transaction(Spend { recipients: Vec::new(), ..spend_of(&renewal) });
     enforcer.release(&renewal, &Participants::new(ME, renewal.coordinator), NOW, None).unwrap();
 
     assert_eq!(enforcer.policy_version(), 1);
@@ -66,8 +66,8 @@ fn a_proof_is_judged_as_a_transaction_only_where_that_allows_more() {
         let mut policy = only(action, Conditions::default());
         (policy.policy.messages, policy.policy.test_acceptance) = (messages, test_acceptance);
         set(&enforcer, &policy);
-        let as_message = Facts { subject: Subject::Message, ..as_transaction.clone() };
-        enforcer.facts_of_proof(as_message, &spend_of(&as_transaction)) == as_transaction
+        let as_message = PolicyInput { subject: PolicySubject::Message, ..as_transaction.clone() };
+        enforcer.input_of_proof(as_message, &spend_of(&as_transaction)) == as_transaction
     };
     assert!(is_transaction(Action::Sign, false, false) && is_transaction(Action::Ask, false, false));
     assert!(!is_transaction(Action::Sign, true, false), "both are signed");

@@ -60,7 +60,10 @@ impl<M: Ord + Copy> Removals<M> {
 
     /// A place in the roster is not enough: an epoch dealt from old backups still lists the removed member.
     fn forget_rejoined(&mut self, proven: &EpochMembers<M>) {
-        self.0.retain(|member, removal| proven.epoch <= removal.epoch || !proven.holders.contains(member));
+        self.0.retain(|member, removal| {
+            let has_rejoined = proven.epoch > removal.epoch && proven.holders.contains(member);
+            !has_rejoined
+        });
     }
 
     /// The operator's override, which lasts until a still later epoch lacks the member. False if it was not removed.
@@ -86,10 +89,10 @@ impl<M: Ord + Copy> Removals<M> {
     /// again, and this member's share of epoch `own` has no part in that.
     pub fn refused_in_change(&self, own: Epoch, base: Epoch, participants: &[M]) -> Option<M> {
         let removed = self.removed();
-        participants
-            .iter()
-            .copied()
-            .find(|member| removed.get(member).is_some_and(|epoch| base <= own || base < *epoch))
+        let uses_own_share = base <= own;
+        let is_refused =
+            |member: &M| removed.get(member).is_some_and(|removed_in| uses_own_share || base < *removed_in);
+        participants.iter().copied().find(is_refused)
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -100,7 +103,10 @@ impl<M: Ord + Copy> Removals<M> {
 /// A `former` member, whose removal this member has itself activated, that holds a share of the epoch from which a change
 /// deals. Unless that epoch is proven to succeed this member's own, it was dealt from old shares, and must not be joined.
 pub fn revived<M: Ord + Copy>(former: &BTreeSet<M>, base: &EpochMembers<M>, is_proven: bool) -> Option<M> {
-    base.holders.intersection(former).next().copied().filter(|_| !is_proven)
+    if is_proven {
+        return None;
+    }
+    base.holders.intersection(former).next().copied()
 }
 
 /// Whether a standby may use its share: all `others` that hold one have confirmed its epoch, except those that its operator has
@@ -109,7 +115,9 @@ pub fn revived<M: Ord + Copy>(former: &BTreeSet<M>, base: &EpochMembers<M>, is_p
 /// A threshold of confirmations is not enough, because t−1 of them may come from copies of removed members. Nor does a removal end
 /// the wait for a member, because such a copy can show the certificate that replaced an honest one.
 pub fn ends_standby<M: Ord>(others: &BTreeSet<M>, suspended: &BTreeSet<M>, confirmed: &BTreeSet<M>) -> bool {
-    !others.is_subset(suspended) && others.difference(suspended).all(|member| confirmed.contains(member))
+    // Suspending everybody must not end the hold without any confirmation.
+    let has_witness = !others.is_subset(suspended);
+    has_witness && others.difference(suspended).all(|member| confirmed.contains(member))
 }
 
 #[cfg(test)]

@@ -70,7 +70,7 @@ async fn unconfirmed_lease_does_not_consume_addresses() {
         until("it has the wallet", || node.manager.list() == ["w"]).await;
         node.wallet("w").keypool_refill(None).await.unwrap();
     }
-    let marks = || cluster.nodes[0].manager.core().unwrap().state_by_name("w").unwrap().leases().high_water_marks();
+    let marks = || cluster.nodes[0].manager.cosigner().unwrap().state_by_name("w").unwrap().leases().high_water_marks();
     let before = marks();
     let peers: Vec<_> = cluster.nodes[1..].iter().map(|node| node.options.identity.peer_id()).collect();
     peers.iter().for_each(|peer| cluster.hub.detach(peer));
@@ -117,7 +117,7 @@ async fn funding_without_signing_does_not_exhaust_change_addresses() {
 #[keyless_sim::test]
 async fn suspending_a_byzantine_member_unblocks_leases_it_exhausted() {
     let cluster = Cluster::with_wallet(3).await;
-    let share_state = |index: usize| cluster.nodes[index].manager.core().unwrap().state_by_name("w");
+    let share_state = |index: usize| cluster.nodes[index].manager.cosigner().unwrap().state_by_name("w");
     until("all have the wallet", || (0..3).all(|index| share_state(index).is_some())).await;
     let liar = cluster.nodes[2].options.identity.clone();
     let are_level =
@@ -129,7 +129,7 @@ async fn suspending_a_byzantine_member_unblocks_leases_it_exhausted() {
         node.manager.unload("w", None).await.unwrap();
     }
     let (first, second) = (share_state(0).unwrap(), share_state(1).unwrap());
-    let (me, liar) = (cluster.nodes[0].manager.core().unwrap().me(), tss_wallet::MemberId(liar.public_key()));
+    let (me, liar) = (cluster.nodes[0].manager.cosigner().unwrap().me(), tss_wallet::MemberId(liar.public_key()));
     let chain = ChainId::new(AddressType::Bech32, Branch::External);
     let mark = |of: &keyless_cosigner::EpochState| {
         of.leases().high_water_marks().iter().find(|(of, _)| *of == chain).unwrap().1
@@ -142,13 +142,13 @@ async fn suspending_a_byzantine_member_unblocks_leases_it_exhausted() {
     let more = range(chain, mark(&first), 1);
     assert_eq!(first.leases().grant(liar, &more, Instant::now()).unwrap(), Grant::Yes);
 
-    let (core, raised) = (cluster.nodes[0].manager.core().unwrap(), mark(&first));
-    let error = address_lease::lease(core.address_leases(), &first, &[(chain, 50)]).await.unwrap_err();
+    let (cosigner, raised) = (cluster.nodes[0].manager.cosigner().unwrap(), mark(&first));
+    let error = address_lease::lease(cosigner.address_leases(), &first, &[(chain, 50)]).await.unwrap_err();
     keyless_sim::assert_cause!(keyless_sim::errors::recorded(error), Refusal::UnusedAddresses(_));
-    suspension::suspend(cluster.nodes[1].manager.core().unwrap().replication(), &second, liar, Some("it lies"))
+    suspension::suspend(cluster.nodes[1].manager.cosigner().unwrap().replication(), &second, liar, Some("it lies"))
         .unwrap();
     assert_eq!(
-        address_lease::lease(core.address_leases(), &first, &[(chain, 50)]).await.unwrap(),
+        address_lease::lease(cosigner.address_leases(), &first, &[(chain, 50)]).await.unwrap(),
         range(chain, raised, 50)
     );
     drop((first, second));

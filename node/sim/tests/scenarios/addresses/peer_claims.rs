@@ -21,20 +21,20 @@ use crate::support::scripted_member::ScriptedMember;
 #[keyless_sim::test]
 async fn member_that_derives_different_addresses_cannot_confirm_lease() {
     let mut cluster = Cluster::with_wallet(3).await;
-    let (raw, core) =
-        (ScriptedMember::replace(&mut cluster, 1).await, cluster.nodes[0].manager.core().unwrap().clone());
+    let (raw, cosigner) =
+        (ScriptedMember::replace(&mut cluster, 1).await, cluster.nodes[0].manager.cosigner().unwrap().clone());
     let (liar, third) = (raw.me, cluster.nodes[1].options.identity.peer_id());
     spawn_responder(raw, |message| {
         matches!(message, Message::Lease(_)).then_some(Message::Granted { scripts: [0; 32] })
     });
     cluster.hub.detach(&third);
-    until("the liar is there", || core.is_member_online(&liar)).await;
+    until("the liar is there", || cosigner.is_member_online(&liar)).await;
     let wallet = cluster.nodes[0].wallet("w");
     let error = wallet.keypool_refill(Some(60)).await.unwrap_err();
     assert_missing!(error, peer_name(&liar), Absence::OtherAddresses);
     cluster.hub.attach(&third);
     wallet.keypool_refill(Some(60)).await.unwrap();
-    drop((wallet, core));
+    drop((wallet, cosigner));
     cluster.shutdown().await;
 }
 
@@ -51,7 +51,7 @@ async fn next_epoch_number_ignores_implausible_epoch_claimed_by_peer() {
         Message::AskKeys => Some(Message::Keys(None)),
         _ => None,
     });
-    until("the liar is there", || cluster.nodes[0].manager.core().unwrap().is_member_online(&liar)).await;
+    until("the liar is there", || cluster.nodes[0].manager.cosigner().unwrap().is_member_online(&liar)).await;
     let done = cluster.nodes[0].wallet("w").refresh_shares().await.unwrap();
     assert_eq!((done.epoch, done.absent), (1, vec![peer_name(&liar)]));
     cluster.shutdown().await;
@@ -76,7 +76,7 @@ async fn earlier_key_sets_are_accepted_once_and_limited_in_number() {
         _ => Vec::new(),
     });
     cluster.hub.detach(&cluster.nodes[1].options.identity.peer_id());
-    until("the liar is there", || cluster.nodes[0].manager.core().unwrap().is_member_online(&liar)).await;
+    until("the liar is there", || cluster.nodes[0].manager.cosigner().unwrap().is_member_online(&liar)).await;
     let cases =
         [(vec![earlier(MAX_EARLIER)], 1), (vec![earlier(MAX_EARLIER + 1)], 0), (vec![earlier(0), earlier(1)], 0)];
     for (said, seen) in cases {
@@ -93,7 +93,7 @@ async fn address_high_water_mark_from_suspended_member_is_ignored() {
     let (wallet, suspended) = (cluster.nodes[0].wallet("w"), name(&cluster, 1));
     wallet.suspend(&suspended, Some("it lies")).await.unwrap();
     let raw = ScriptedMember::replace(&mut cluster, 1).await;
-    let (liar, core) = (raw.me, cluster.nodes[0].manager.core().unwrap().clone());
+    let (liar, cosigner) = (raw.me, cluster.nodes[0].manager.cosigner().unwrap().clone());
     let chain = ChainId::new(AddressType::Legacy, Branch::External);
     let mark = || {
         share_state(&cluster, 0)
@@ -107,13 +107,13 @@ async fn address_high_water_mark_from_suspended_member_is_ignored() {
     let mut status = forged_epoch_status(&cluster, raw.share_state.wallet());
     (status.wallets[0].epoch, status.wallets[0].marks) = (Epoch(0), vec![(chain, told)]);
     spawn_responder(raw, move |message| matches!(message, Message::Probe).then(|| Message::Status(status.clone())));
-    until("the liar is there", || core.is_member_online(&liar)).await;
-    address_lease::exchange_status(core.gossip(), liar).await;
+    until("the liar is there", || cosigner.is_member_online(&liar)).await;
+    address_lease::exchange_status(cosigner.gossip(), liar).await;
     assert!(mark() < told);
     wallet.suspend(&suspended, None).await.unwrap();
-    address_lease::exchange_status(core.gossip(), liar).await;
+    address_lease::exchange_status(cosigner.gossip(), liar).await;
     assert_eq!(mark(), told);
-    drop((wallet, core));
+    drop((wallet, cosigner));
     cluster.shutdown().await;
 }
 
@@ -128,7 +128,7 @@ async fn tell(asker: &mut Requester, labels: Vec<AddressLabel>) -> Option<String
     asker.raw.send(asker.victim, &asker.raw.header(), &Message::Labels { fill: false, labels });
     // The probe is dispatched after the labels.
     asker.raw.ask(asker.victim, &Message::Probe).await;
-    until("they were looked at", || asker.core().bytes_of(&asker.raw.me) == 0).await;
+    until("they were looked at", || asker.cosigner().bytes_of(&asker.raw.me) == 0).await;
     label_of(asker, &asker.output.script_pubkey)
 }
 

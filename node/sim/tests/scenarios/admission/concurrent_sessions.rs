@@ -19,8 +19,8 @@ use tss_wallet::{MemberId, SessionId, SigningIdentity};
 
 use crate::support::scripted_member::{message, spend};
 
-fn transactions(core: &Cosigner) -> usize {
-    core.sessions().iter().filter(|row| row.kind == SessionKind::Transaction).count()
+fn transactions(cosigner: &Cosigner) -> usize {
+    cosigner.sessions().iter().filter(|row| row.kind == SessionKind::Transaction).count()
 }
 
 async fn all_sign_at_once() {
@@ -45,14 +45,15 @@ async fn all_sign_at_once() {
             tokio::spawn(async move { wallet.process_psbt(spend(coin), options).await })
         })
         .collect();
-    let cores: Vec<Arc<Cosigner>> = cluster.nodes.iter().map(|node| node.manager.core().unwrap().clone()).collect();
+    let cosigners: Vec<Arc<Cosigner>> =
+        cluster.nodes.iter().map(|node| node.manager.cosigner().unwrap().clone()).collect();
     let deadline = Instant::now() + Duration::from_secs(9);
     let (mut own, mut theirs) = (0, 0);
     while own < CONCURRENT_SIGNATURES || theirs < CONCURRENT_SIGNATURES {
         assert!(Instant::now() < deadline, "{own} sessions of the coordinator, {theirs} of the others");
         tokio::time::sleep(Duration::from_millis(10)).await;
-        own = transactions(&cores[0]);
-        theirs = cores[1..].iter().map(|core| transactions(core)).sum();
+        own = transactions(&cosigners[0]);
+        theirs = cosigners[1..].iter().map(|cosigner| transactions(cosigner)).sum();
     }
     println!("{own} sessions open after {:?}", started.elapsed());
     cluster.hub.clear_rule();
@@ -77,8 +78,8 @@ async fn promised_number_of_signatures_run_concurrently() {
 #[keyless_sim::test]
 async fn request_over_the_session_limit_is_refused_as_busy() {
     let mut cluster = Cluster::with_wallet(3).await;
-    let core = cluster.nodes[0].manager.core().unwrap().clone();
-    let share_state = core.state_by_name("w").unwrap();
+    let cosigner = cluster.nodes[0].manager.cosigner().unwrap().clone();
+    let share_state = cosigner.state_by_name("w").unwrap();
     let liar = cluster.nodes.remove(1);
     liar.manager.shutdown().await;
     let identity = SigningIdentity::from_seed(liar.options.identity.seed());
@@ -87,7 +88,7 @@ async fn request_over_the_session_limit_is_refused_as_busy() {
     let ask = |number: u32, message: &Message| {
         let session = SessionId::opened_by(&identity.member_id(), u128::from(number).to_be_bytes());
         let header = SessionHeader { wallet: share_state.wallet(), epoch: share_state.epoch(), session };
-        carrier.send(&node, wire::seal(&identity, &header, 0, core.me(), message).unwrap()).unwrap();
+        carrier.send(&node, wire::seal(&identity, &header, 0, cosigner.me(), message).unwrap()).unwrap();
         header
     };
     // Each repair occupies a session for a while and cannot finish, because the requester never responds.

@@ -139,7 +139,7 @@ const TIMES: u32 = 2 * BURST / AT_ONCE;
 #[keyless_sim::test]
 async fn gossip_does_not_use_the_request_quota_and_excess_requests_get_busy() {
     let asker = Requester::new(AddressType::Bech32).await;
-    let (core, header) = (asker.core(), asker.raw.header());
+    let (cosigner, header) = (asker.cosigner(), asker.raw.header());
     let answers = Answers::count(&asker, &header);
     let mark =
         SignedCounter { reached: CounterValue { epoch: Epoch(0), count: 0, run: 0 }, signature: Blob(Vec::new()) };
@@ -149,13 +149,13 @@ async fn gossip_does_not_use_the_request_quota_and_excess_requests_get_busy() {
             repeat(&asker, &header, &Message::Counter(mark.clone()), news).await;
             repeat(&asker, &header, &Message::Probe, requests).await;
             asked += requests;
-            let all = || answers.granted() + answers.refused() == asked && core.bytes_of(&asker.raw.me) == 0;
+            let all = || answers.granted() + answers.refused() == asked && cosigner.bytes_of(&asker.raw.me) == 0;
             until("each request is answered", all).await;
         }
     }
     let (granted, refused) = (answers.granted(), answers.refused());
     assert!(granted >= BURST && refused > 0, "{granted} granted, {refused} refused");
-    drop(core);
+    drop(cosigner);
     asker.cluster.shutdown().await;
 }
 
@@ -165,12 +165,12 @@ const REPAIRS: usize = 100;
 #[keyless_sim::test]
 async fn repair_request_flood_rate_limits_probes_of_other_members() {
     let mut asker = Requester::over(FakeChain::on(Network::Signet), AddressType::Bech32).await;
-    let (core, share_state) = (asker.core(), asker.share_state());
+    let (cosigner, share_state) = (asker.cosigner(), asker.share_state());
     rollback::compare(
-        core.transport(),
+        cosigner.transport(),
         &share_state,
         asker.raw.me,
-        Some(&counter_proving_rollback(&share_state, core.identity())),
+        Some(&counter_proving_rollback(&share_state, cosigner.identity())),
     );
     let topics: Vec<SessionHeader> = (0..REPAIRS).map(|_| asker.raw.header()).collect();
     let question = Message::AskRepair { name: "w".to_owned(), lost: None };
@@ -184,7 +184,7 @@ async fn repair_request_flood_rate_limits_probes_of_other_members() {
     let refused = answers.iter().filter(|answer| matches!(answer, Message::Refuse(Refusal::Busy))).count();
     let looked = answers.len() - refused;
     assert!(looked > 0 && looked < refused, "{looked} looked into, {refused} refused");
-    drop((core, share_state));
+    drop((cosigner, share_state));
     asker.cluster.shutdown().await;
 }
 
@@ -199,13 +199,13 @@ async fn idle_byzantine_sessions_do_not_extend_timeouts() {
         let (header, _) = open(&asker, &number.to_string());
         assert!(matches!(asker.raw.next_in_session(&header).await, Message::Protocol(_)));
     }
-    assert!(asker.core().sessions().len() >= IDLE);
+    assert!(asker.cosigner().sessions().len() >= IDLE);
     // The Byzantine member is the only available signer and stays silent. Then another member comes online.
     let other = asker.cluster.nodes[1].options.identity.peer_id();
     asker.cluster.hub.detach(&other);
-    let (core, share_state, subject) = (asker.core(), asker.share_state(), text(&asker, "a text"));
+    let (cosigner, share_state, subject) = (asker.cosigner(), asker.share_state(), text(&asker, "a text"));
     let signature = keyless_sim::spawn(async move || {
-        coordinator::sign(core.signing(), &share_state, &subject, Terms::default()).await
+        coordinator::sign(cosigner.signing(), &share_state, &subject, Terms::default()).await
     });
     asked(&mut asker).await;
     let started = Instant::now();
@@ -258,10 +258,10 @@ async fn padded_request_is_freed_after_validation() {
         let answer = asker.raw.ask(asker.victim, &request).await;
         assert!(matches!(answer, Message::Protocol(_) | Message::Refuse(Refusal::Busy)), "{answer:?}");
     }
-    let (core, liar) = (asker.core(), asker.raw.me);
-    assert_eq!(core.sessions().iter().filter(|row| row.coordinator == liar).count(), PADDED);
-    let held = core.bytes_of(&liar);
+    let (cosigner, liar) = (asker.cosigner(), asker.raw.me);
+    assert_eq!(cosigner.sessions().iter().filter(|row| row.coordinator == liar).count(), PADDED);
+    let held = cosigner.bytes_of(&liar);
     assert!(held > 0 && held < PADDING / 4, "{held} bytes for {PADDED} open sessions");
-    drop(core);
+    drop(cosigner);
     asker.cluster.shutdown().await;
 }

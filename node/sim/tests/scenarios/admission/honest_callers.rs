@@ -21,17 +21,17 @@ use crate::support::scripted_member::spend;
 /// Uses up the first member's requests at both others. With `knowingly`, its own messenger sends them; otherwise it is as if an
 /// earlier process had.
 async fn use_up_requests(cluster: &Cluster, knowingly: bool) {
-    let (core, state) = (cluster.nodes[0].manager.core().unwrap(), share_state(cluster, 0));
-    let session = SessionId::opened_by(&core.me(), [1; 16]);
+    let (cosigner, state) = (cluster.nodes[0].manager.cosigner().unwrap(), share_state(cluster, 0));
+    let session = SessionId::opened_by(&cosigner.me(), [1; 16]);
     let (header, request) =
         (SessionHeader { wallet: state.wallet(), epoch: state.epoch(), session }, Message::Withdrawn([0; 32]));
     for member in state.others() {
-        let frame = wire::seal(core.identity(), &header, 0, member, &request).unwrap();
+        let frame = wire::seal(cosigner.identity(), &header, 0, member, &request).unwrap();
         for _ in 0..BURST {
             if knowingly {
-                assert!(core.send(&header, member, &request));
+                assert!(cosigner.send(&header, member, &request));
             } else {
-                core.carrier().send(&peer_id_of(member.0), frame.clone()).unwrap();
+                cosigner.carrier().send(&peer_id_of(member.0), frame.clone()).unwrap();
             }
             tokio::task::yield_now().await;
         }
@@ -65,15 +65,15 @@ async fn lease_that_is_refused_as_busy_is_repeated() {
 #[keyless_sim::test]
 async fn lease_waits_for_the_limit_on_the_leasing_rate() {
     let cluster = Cluster::with_wallet(3).await;
-    let core = cluster.nodes[0].manager.core().unwrap();
+    let cosigner = cluster.nodes[0].manager.cosigner().unwrap();
     // A range that is requested again counts toward the rate, and needs no scripts derived.
     let again = [LeaseRange { chain: ChainId::new(AddressType::Legacy, Branch::Change), first: 100, count: 100 }];
     for other in [1, 2] {
         let state = share_state(&cluster, other);
-        while state.leases().grant(core.me(), &again, Instant::now()).unwrap() == Grant::Yes {}
+        while state.leases().grant(cosigner.me(), &again, Instant::now()).unwrap() == Grant::Yes {}
     }
     let (wanted, started) = ([(ChainId::new(AddressType::Bech32, Branch::External), PER_SECOND)], Instant::now());
-    let leased = address_lease::lease(core.address_leases(), &share_state(&cluster, 0), &wanted).await.unwrap();
+    let leased = address_lease::lease(cosigner.address_leases(), &share_state(&cluster, 0), &wanted).await.unwrap();
     assert_eq!((leased[0].count, started.elapsed().as_secs()), (PER_SECOND, 1));
     cluster.shutdown().await;
 }

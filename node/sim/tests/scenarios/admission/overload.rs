@@ -26,17 +26,17 @@ const LARGE_REQUESTS: usize = 16;
 #[keyless_sim::test(threads)]
 async fn large_requests_are_limited_by_per_peer_byte_quota() {
     let mut asker = Requester::new(AddressType::Bech32).await;
-    let (core, liar, request) = (asker.core(), asker.raw.me, padded(&asker));
+    let (cosigner, liar, request) = (asker.cosigner(), asker.raw.me, padded(&asker));
     asker.raw.reply_timeout = WAIT_TIMEOUT;
     asker.cluster.chain.hold_lookups(true);
     let topics: Vec<SessionHeader> = (0..LARGE_REQUESTS).map(|_| asker.raw.header()).collect();
     topics.iter().for_each(|header| asker.raw.send(asker.victim, header, &request));
     let refused = asker.raw.next_in_session(topics.last().unwrap()).await;
     assert_eq!(refused, Message::Refuse(Refusal::Busy));
-    let held = core.bytes_of(&liar);
+    let held = cosigner.bytes_of(&liar);
     assert!((SPARE_BYTES / 2..=SPARE_BYTES).contains(&held), "{held}");
     asker.cluster.chain.hold_lookups(false);
-    drop(core);
+    drop(cosigner);
     asker.cluster.shutdown().await;
 }
 
@@ -79,7 +79,7 @@ const TRIES: usize = 20;
 #[keyless_sim::test]
 async fn junk_flood_causes_senders_frames_to_be_dropped_unread() {
     let asker = Requester::new(AddressType::Bech32).await;
-    let (core, header) = (asker.core(), asker.raw.header());
+    let (cosigner, header) = (asker.cosigner(), asker.raw.header());
     let answers = Answers::count(&asker, &header);
     // Use a session id that belongs to another member.
     let junk = SessionHeader { session: SessionId::opened_by(&asker.victim, rand::random()), ..header };
@@ -87,7 +87,7 @@ async fn junk_flood_causes_senders_frames_to_be_dropped_unread() {
     for _ in 0..TRIES {
         repeat(&asker, &junk, &Message::Probe, JUNK).await;
         // Once idle, the node answers every request that it reads.
-        until("all is looked at", || core.bytes_of(&asker.raw.me) == 0).await;
+        until("all is looked at", || cosigner.bytes_of(&asker.raw.me) == 0).await;
         repeat(&asker, &header, &Message::Probe, REQUESTS_AFTER_JUNK).await;
         asked += REQUESTS_AFTER_JUNK;
         answered = answers.final_count().await;
@@ -97,7 +97,7 @@ async fn junk_flood_causes_senders_frames_to_be_dropped_unread() {
     }
     println!("{answered} of {asked} requests were read");
     assert!(answered < asked);
-    drop(core);
+    drop(cosigner);
     asker.cluster.shutdown().await;
 }
 
@@ -119,7 +119,7 @@ async fn state_gossip_replies_are_rate_limited() {
         asker.raw.send(asker.victim, &asker.raw.header(), &Message::AskGossip);
     }
     until("it is told", || told.load(Ordering::Relaxed) > 0).await;
-    until("all is looked at", || asker.core().bytes_of(&asker.raw.me) == 0).await;
+    until("all is looked at", || asker.cosigner().bytes_of(&asker.raw.me) == 0).await;
     let told = told.load(Ordering::Relaxed);
     assert!(told < GOSSIP_REQUESTS / 2 + 100, "{told} of {GOSSIP_REQUESTS}");
     asker.cluster.shutdown().await;

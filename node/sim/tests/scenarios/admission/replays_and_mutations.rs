@@ -102,7 +102,7 @@ struct Repeater {
 
 impl Repeater {
     fn of(cluster: &Cluster) -> Self {
-        let carrier = |node: &Node| Arc::clone(node.manager.core().unwrap().carrier());
+        let carrier = |node: &Node| Arc::clone(node.manager.cosigner().unwrap().carrier());
         let carriers = cluster.nodes.iter().map(carrier).collect();
         Self { carriers, runtime: Handle::current(), said: HashMap::new(), repeated: Arc::default() }
     }
@@ -212,8 +212,11 @@ async fn every_recorded_frame_is_rejected_when_replayed_in_another_context() {
     let before = cluster.nodes[0].wallet("w").verify_audit_log().await.unwrap().entries;
     let mut carriers = BTreeMap::new();
     for recorded in frames.iter().filter(|recorded| recorded.envelope().epoch == Epoch(0)) {
-        let core = cluster.nodes.iter().find_map(|node| node.manager.core().filter(|core| core.me() == recorded.from));
-        let carrier = carriers.entry(recorded.from).or_insert_with(|| Arc::clone(core.unwrap().carrier()));
+        let cosigner = cluster
+            .nodes
+            .iter()
+            .find_map(|node| node.manager.cosigner().filter(|cosigner| cosigner.me() == recorded.from));
+        let carrier = carriers.entry(recorded.from).or_insert_with(|| Arc::clone(cosigner.unwrap().carrier()));
         let _ = carrier.send(&peer_id_of(recorded.to.0), recorded.frame.clone());
         tokio::task::yield_now().await;
     }
@@ -224,7 +227,7 @@ async fn every_recorded_frame_is_rejected_when_replayed_in_another_context() {
     let new: Vec<&str> = new.iter().map(|entry| entry.outcome.as_str()).filter(|word| *word != "refuse").collect();
     assert!(new.len() <= 3, "one payment of its own: a yes, a share, a signature: {new:?}");
     for node in &cluster.nodes {
-        let share_state = node.manager.core().unwrap().state_by_name("w").unwrap();
+        let share_state = node.manager.cosigner().unwrap().state_by_name("w").unwrap();
         assert!(accusations(&share_state).unwrap().is_empty());
     }
     cluster.shutdown().await;
@@ -263,7 +266,7 @@ fn kind(message: &Message) -> String {
 fn rare() -> Vec<Message> {
     let bytes = || Blob((0..200).collect());
     let key = KeyId { chain: ChainId { address_type: AddressType::Bech32, branch: Branch::External }, index: 3 };
-    let name = KeyRequest { name: [1; 32], token: SessionId([2; 32]), seconds: 30 };
+    let name = KeyRequest { key_digest: [1; 32], token: SessionId([2; 32]), seconds: 30 };
     let mark = SignedCounter { reached: CounterValue { epoch: Epoch(0), count: 9, run: 1 }, signature: bytes() };
     vec![
         Message::AskOutcome(SessionId([3; 32])),
@@ -277,7 +280,7 @@ fn rare() -> Vec<Message> {
         Message::Counter(mark),
         Message::LeaseKey(name),
         Message::ReleaseKey(name),
-        Message::GossipedPayments(vec![GossipedPayment { name: name.name, input: OutPoint::null() }]),
+        Message::GossipedPayments(vec![GossipedPayment { key_digest: name.key_digest, input: OutPoint::null() }]),
         Message::Accept,
         Message::Refuse(Refusal::Busy),
         Message::Nonces(bytes()),
@@ -381,7 +384,7 @@ fn request(liar: &ScriptedMember, victim: &MemberId) -> Message {
 }
 
 fn statements(cluster: &Cluster) -> Vec<[u8; 32]> {
-    let keys = |node: &Node| node.manager.core().unwrap().state_by_name("w").unwrap().public().statement();
+    let keys = |node: &Node| node.manager.cosigner().unwrap().state_by_name("w").unwrap().public().statement();
     cluster.nodes.iter().map(keys).collect()
 }
 
@@ -391,7 +394,7 @@ async fn say(cluster: &mut Cluster, mut messages: Vec<Message>) {
     // The test chain accepts any transaction that spends an existing coin.
     cluster.chain.mine(&ScriptBuf::new_op_return([]));
     let mut liar = ScriptedMember::replace(cluster, 2).await;
-    let (victim, before) = (cluster.nodes[0].manager.core().unwrap().me(), statements(cluster));
+    let (victim, before) = (cluster.nodes[0].manager.cosigner().unwrap().me(), statements(cluster));
     let opens = |liar: &ScriptedMember, message: &Message| {
         let frame = wire::seal(&liar.identity, &liar.header(), 0, victim, message).unwrap();
         Frame::parse(frame).unwrap().opens
@@ -413,7 +416,7 @@ async fn say(cluster: &mut Cluster, mut messages: Vec<Message>) {
     wait_for(&messages.len(), "it pays after so many messages", Duration::from_secs(20), pays).await;
     assert_eq!(statements(cluster), before);
     for node in &cluster.nodes {
-        let share_state = node.manager.core().unwrap().state_by_name("w").unwrap();
+        let share_state = node.manager.cosigner().unwrap().state_by_name("w").unwrap();
         assert!(accusations(&share_state).unwrap().iter().all(|one| one.member == liar.me));
     }
 }

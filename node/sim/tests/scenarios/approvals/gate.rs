@@ -11,9 +11,9 @@ use keyless_signer::gate::{self, Permit};
 use keyless_signer::validate::checked::Checked;
 use keyless_signer::validate::summary::Requester;
 use keyless_signer::wire::approval::{COOKIE_USER, Provenance, SignedApproval};
-use keyless_signer::wire::course::{ANSWER, ANSWERING_USER, Ask, Ending, Matter, OperatorAnswer, PAYMENT};
 use keyless_signer::wire::facts::Topic;
 use keyless_signer::wire::refusal::Refusal;
+use keyless_signer::wire::request_facts::{ANSWER, ANSWERING_USER, Ask, Ending, OperatorAnswer, PAYMENT, RequestKind};
 use serde_json::json;
 use tss_wallet::MemberId;
 use tss_wallet::policy::Denial;
@@ -55,7 +55,7 @@ impl Gate {
             provenance,
         };
         gate::decide(
-            &cluster.nodes[0].manager.core().unwrap().signer(),
+            &cluster.nodes[0].manager.cosigner().unwrap().signer(),
             &share_state(cluster, 0),
             &asking,
             &self.checked,
@@ -68,8 +68,8 @@ impl Gate {
     }
 
     async fn release(&self, allowed: &Permit) -> Result<(), Refusal> {
-        let core = self.office.0.nodes[0].manager.core().unwrap();
-        allowed.commit(&core.signer()).await
+        let cosigner = self.office.0.nodes[0].manager.cosigner().unwrap();
+        allowed.commit(&cosigner.signer()).await
     }
 
     /// Asks as the second member, and approves.
@@ -81,15 +81,15 @@ impl Gate {
 
     async fn publish(&self, author: usize, prefix: &[u8], value: postcard::Result<Vec<u8>>) {
         let (cluster, subject) = (&self.office.0, [prefix, &self.checked.request].concat());
-        let cx = cluster.nodes[author].manager.core().unwrap().publishing();
+        let cx = cluster.nodes[author].manager.cosigner().unwrap().publishing();
         replication::publish(cx, &share_state(cluster, author), Topic::REQUEST, &subject, Some(value.unwrap()))
             .unwrap();
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
 
     async fn publish_request(&self, expires: u64, ending: Option<Ending>) {
-        let matter = Matter::Payment { txid: self.checked.txid.unwrap(), recipients: Vec::new(), fee: None };
-        let ask = Ask { matter, asked: 0, expires, is_stored: false, operators: Vec::new(), ending };
+        let kind = RequestKind::Payment { txid: self.checked.txid.unwrap(), recipients: Vec::new(), fee: None };
+        let ask = Ask { kind, asked: 0, expires, is_stored: false, operators: Vec::new(), ending };
         self.publish(1, PAYMENT, postcard::to_allocvec(&ask)).await;
     }
 
@@ -206,7 +206,7 @@ async fn a_signed_approval_is_void_once_its_member_rejects_or_suspends_the_origi
             .set_policy(0, json!({"rules": [{"name": "all", "action": "sign", "approvals": [name(cluster, 2)]}]}))
             .await;
         let (identity, wallet) =
-            (cluster.nodes[2].manager.core().unwrap().identity(), share_state(cluster, 0).wallet());
+            (cluster.nodes[2].manager.cosigner().unwrap().identity(), share_state(cluster, 0).wallet());
         let approvals = vec![SignedApproval::new(identity, &wallet, &gate.checked.request, u64::MAX, None)];
         let allowed = gate.decide_with(1, Provenance { approvals, ..Provenance::default() }).await.unwrap();
         if suspends {

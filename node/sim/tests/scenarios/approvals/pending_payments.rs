@@ -13,7 +13,7 @@ use keyless_cosigner::wire::Message;
 use keyless_rpc::wallet::backend::{
     BumpRequest, FeeChoice, FeeRate, PendingApproval, UnspentFilter, WalletHandle, Wallets,
 };
-use keyless_signer::policy::approvals::MAX_OPEN_PER_ASKER;
+use keyless_signer::policy::questions::MAX_OPEN_PER_ASKER;
 use keyless_signer::wire::refusal::Refusal;
 use keyless_sim::assert_cause;
 use keyless_sim::chain::FakeChain;
@@ -163,8 +163,8 @@ async fn unloading_wallet_waits_for_running_payments() {
     // Stall the payment after its signature is produced but before it is checked.
     cluster.chain.hold_blocks(true);
     let task = tokio::spawn(async move { send(&wallet, Amount::ONE_BTC).await });
-    let core = Arc::clone(manager.core().unwrap());
-    until("it is being signed", || core.sessions().iter().any(|session| session.txid.is_some())).await;
+    let cosigner = Arc::clone(manager.cosigner().unwrap());
+    until("it is being signed", || cosigner.sessions().iter().any(|session| session.txid.is_some())).await;
     until("a signer waits for the chain", || cluster.chain.held() > 0).await;
     let mut unload = tokio::spawn(async move { manager.unload("w", None).await });
     let early = tokio::time::timeout(timeout + Duration::from_secs(4), &mut unload).await;
@@ -173,7 +173,7 @@ async fn unloading_wallet_waits_for_running_payments() {
     unload.await.unwrap().unwrap();
     let txid = task.await.unwrap().unwrap();
     assert!(cluster.chain.mempool_transaction(&txid).is_some());
-    drop(core);
+    drop(cosigner);
     cluster.shutdown().await;
 }
 
@@ -181,8 +181,8 @@ async fn unloading_wallet_waits_for_running_payments() {
 #[keyless_sim::test]
 async fn member_that_refused_is_retried_while_another_approval_is_pending() {
     let (cluster, wallets) = cluster_requiring_approval().await;
-    let core = cluster.nodes[0].manager.core().unwrap().clone();
-    let third = cluster.nodes[2].manager.core().unwrap().me();
+    let cosigner = cluster.nodes[0].manager.cosigner().unwrap().clone();
+    let third = cluster.nodes[2].manager.cosigner().unwrap().me();
     for is_policy in [false, true] {
         if is_policy {
             wallets[1].set_signing_policy(strict(Vec::new())).await.unwrap();
@@ -194,7 +194,7 @@ async fn member_that_refused_is_retried_while_another_approval_is_pending() {
             wait_for_approval_request(&wallets[1]).await;
             assert_eq!(wallets[1].answer_approval(&id, Some("a mistake")).await.unwrap(), [""; 0]);
         }
-        let waits_for_the_third = || core.sessions().iter().any(|row| row.waiting_for == [third]);
+        let waits_for_the_third = || cosigner.sessions().iter().any(|row| row.waiting_for == [third]);
         until("the other one alone is waited for", waits_for_the_third).await;
         if is_policy {
             wallets[1].set_signing_policy(strict(vec![rule("all", None, Action::Sign)])).await.unwrap();
@@ -204,7 +204,7 @@ async fn member_that_refused_is_retried_while_another_approval_is_pending() {
         task.await.unwrap().unwrap();
         wallets[0].synced().await.unwrap();
     }
-    drop((wallets, core));
+    drop((wallets, cosigner));
     cluster.shutdown().await;
 }
 
@@ -281,7 +281,7 @@ async fn silent_member_exhausting_signing_timeout_does_not_shorten_approval_time
 
 /// Reserves the coins at the third member for a payment of its own, until the returned value is dropped.
 async fn reserve_at_third_member(cluster: &Cluster, coins: &[OutPoint]) -> ReservedCoins {
-    let (third, mut taken) = (cluster.nodes[2].manager.core().unwrap().me(), None);
+    let (third, mut taken) = (cluster.nodes[2].manager.cosigner().unwrap().me(), None);
     until("no attempt has them", || {
         taken = share_state(cluster, 2).reserve_coins(third, Txid::all_zeros(), coins).ok();
         taken.is_some()
@@ -326,16 +326,16 @@ async fn member_forever_awaiting_approval_does_not_pin_payment_to_spent_coin() {
     let (mut cluster, mut wallets) = cluster_requiring_approval().await;
     wallets.pop();
     spawn_responder(ScriptedMember::replace(&mut cluster, 2).await, |_| Some(Message::Refuse(Refusal::NeedsApproval)));
-    let (sender, core) = (Arc::clone(&wallets[0]), Arc::clone(cluster.nodes[0].manager.core().unwrap()));
+    let (sender, cosigner) = (Arc::clone(&wallets[0]), Arc::clone(cluster.nodes[0].manager.cosigner().unwrap()));
     let task = tokio::spawn(async move { send(&sender, SMALL * 2).await });
     let first = wait_for_approval_request(&wallets[1]).await;
-    until("both are waited for", || core.sessions().iter().any(|row| row.waiting_for.len() == 2)).await;
+    until("both are waited for", || cosigner.sessions().iter().any(|row| row.waiting_for.len() == 2)).await;
     submit_conflicting_spend(&cluster, &first);
     let is_another = || wallets[1].pending_approvals().unwrap().first().is_some_and(|row| row.id != first.id);
     until("another one is asked about", is_another).await;
     approve(&wallets[1]).await;
     task.await.unwrap().unwrap();
-    drop((wallets, core));
+    drop((wallets, cosigner));
     cluster.shutdown().await;
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use keyless_cosigner::wire::Message;
 use keyless_p2p::cosigners::memory::Fate;
-use keyless_signer::wire::course::Ending;
+use keyless_signer::wire::request_facts::Ending;
 use keyless_sim::assert_cause;
 use keyless_wallet::errors::WaitError;
 use serde_json::{Value, json};

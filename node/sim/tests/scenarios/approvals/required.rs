@@ -38,7 +38,7 @@ use crate::support::scripted_member::spend_to;
 pub const A_WHILE: Duration = Duration::from_secs(20);
 
 pub fn member(cluster: &Cluster, index: usize) -> MemberId {
-    cluster.nodes[index].manager.core().unwrap().me()
+    cluster.nodes[index].manager.cosigner().unwrap().me()
 }
 
 fn small_and_large() -> Policy {
@@ -186,7 +186,7 @@ async fn only_the_named_members_signature_over_the_exact_request_counts() {
     policy.rules[0].conditions.limit = Some(Limit { amount: Amount::from_int_btc(60), window_seconds: 86_400 });
     let policy = Policy { max_fee: None, max_fee_rate_sat_kvb: None, ..policy };
     wallets[0].set_restricted_policy(policy, approvers_of_large(&cluster, &[2]).into()).await.unwrap();
-    let (core, state) = (Arc::clone(cluster.nodes[0].manager.core().unwrap()), share_state(&cluster, 0));
+    let (cosigner, state) = (Arc::clone(cluster.nodes[0].manager.cosigner().unwrap()), share_state(&cluster, 0));
     let key = KeyId { chain: ChainId::new(AddressType::Bech32, Branch::External), index: 0 };
     // Each takes 50 BTC out of the wallet.
     let [first, second] = [(); 2].map(|()| {
@@ -194,25 +194,25 @@ async fn only_the_named_members_signature_over_the_exact_request_counts() {
             bitcoin::OutPoint::new(cluster.chain.mine(&state.keys().derive(key).unwrap().script)[0].compute_txid(), 0);
         let (psbt, inputs) = (Blob(spend_to(coin, LARGE).serialize()), vec![InputKey { input: 0, key, sighash: 1 }]);
         let subject = Subject::Transaction { psbt, inputs, change: Vec::new(), first: 0, count: 1 };
-        Checked::new(core.chain().as_ref(), &state, state.member(), &subject, None).unwrap()
+        Checked::new(cosigner.chain().as_ref(), &state, state.member(), &subject, None).unwrap()
     });
     let decide = async |coordinator: usize, checked, approvals| {
         let (coordinator, agreed) = (member(&cluster, coordinator), vec![share_state(&cluster, 2).me()]);
         let provenance = Provenance { approvals, ..Provenance::default() };
         let asking = Requester { coordinator, session: None, agreed, approval_seconds: 60, provenance };
-        gate::decide(&core.signer(), &state, &asking, checked).await
+        gate::decide(&cosigner.signer(), &state, &asking, checked).await
     };
     let awaits = Refusal::AwaitsApproval(vec![member(&cluster, 2)]);
 
     // Two coordinators each find room under the first rule. Only one may use it.
     let (one, other) = (decide(1, &first, Vec::new()).await.unwrap(), decide(2, &second, Vec::new()).await.unwrap());
-    one.commit(&core.signer()).await.unwrap();
-    assert_eq!(other.commit(&core.signer()).await, Err(awaits.clone()));
+    one.commit(&cosigner.signer()).await.unwrap();
+    assert_eq!(other.commit(&cosigner.signer()).await, Err(awaits.clone()));
     assert_eq!(Vec::from_iter(wallets[0].policy_status().unwrap().used), [(86_400, Amount::from_int_btc(50))]);
 
     let now = cluster.chain.now();
     let signed = |by: usize, request: &[u8; 32], expires| {
-        let signer = cluster.nodes[by].manager.core().unwrap();
+        let signer = cluster.nodes[by].manager.cosigner().unwrap();
         SignedApproval::new(signer.identity(), &state.wallet(), request, expires, None)
     };
     let by_another = signed(1, &second.request, now + 60);
@@ -221,7 +221,7 @@ async fn only_the_named_members_signature_over_the_exact_request_counts() {
         assert_eq!(decide(1, &second, vec![worthless]).await.unwrap_err(), awaits);
     }
     let allowed = decide(1, &second, vec![signed(2, &second.request, now + 60)]).await.unwrap();
-    assert_eq!(allowed.commit(&core.signer()).await, Ok(()));
+    assert_eq!(allowed.commit(&cosigner.signer()).await, Ok(()));
 }
 
 #[keyless_sim::test]

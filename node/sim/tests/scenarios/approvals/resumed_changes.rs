@@ -8,7 +8,7 @@ use keyless_cosigner::QuorumError;
 use keyless_rpc::wallet::backend::{
     CreateWallet, DescriptorRequest, Encryption, QuorumSpec, RequestCourse, RequestState, Wallets,
 };
-use keyless_signer::wire::course::Ending;
+use keyless_signer::wire::request_facts::Ending;
 use keyless_sim::assert_cause;
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, Node, until, wait_for};

@@ -11,8 +11,8 @@ use keyless_rpc::error::RpcError;
 use keyless_rpc::wallet::backend::{
     BumpRequest, FeeChoice, FeeRate, RequestCourse, RequestState, SendNote, UnspentFilter, Wallets,
 };
-use keyless_signer::wire::course::{Ask, Ending, Matter, PAYMENT};
 use keyless_signer::wire::facts::Topic;
+use keyless_signer::wire::request_facts::{Ask, Ending, PAYMENT, RequestKind};
 use keyless_sim::assert_cause;
 use keyless_sim::cluster::{Cluster, Node, options, payment, until, wait_for};
 use keyless_sim::disk::CrashImage;
@@ -304,11 +304,12 @@ async fn only_the_asker_can_end_its_request() {
     let cluster = cluster().await;
     let paying = call(&cluster.nodes[0], None);
     let course = asked(&cluster).await;
-    let matter = Matter::Payment { txid: course.txid.unwrap(), recipients: Vec::new(), fee: None };
+    let kind = RequestKind::Payment { txid: course.txid.unwrap(), recipients: Vec::new(), fee: None };
     let ending = Some(Ending::Aborted);
-    let forged = Ask { matter, asked: 0, expires: u64::MAX, is_stored: false, operators: Vec::new(), ending };
+    let forged = Ask { kind, asked: 0, expires: u64::MAX, is_stored: false, operators: Vec::new(), ending };
     let subject = [PAYMENT, &<Vec<u8> as bitcoin::hex::FromHex>::from_hex(&course.id).unwrap()].concat();
-    let (liar, value) = (Arc::clone(cluster.nodes[2].manager.core().unwrap()), postcard::to_allocvec(&forged).unwrap());
+    let (liar, value) =
+        (Arc::clone(cluster.nodes[2].manager.cosigner().unwrap()), postcard::to_allocvec(&forged).unwrap());
     replication::publish(liar.publishing(), &share_state(&cluster, 2), Topic::REQUEST, &subject, Some(value)).unwrap();
     wait_for("the claim has arrived", async || courses(&cluster.nodes[1]).await.len() == 2).await;
     assert_eq!(courses(&cluster.nodes[1]).await[1], course);

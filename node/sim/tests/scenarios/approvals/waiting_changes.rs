@@ -7,7 +7,7 @@ use bitcoin::{Network, ScriptBuf};
 use keyless_cosigner::QuorumError;
 use keyless_cosigner::error::Missing;
 use keyless_rpc::wallet::backend::{ApprovalKind, ApprovalRequest, RequestState, ShareChange, Wallets};
-use keyless_signer::wire::course::Ending;
+use keyless_signer::wire::request_facts::Ending;
 use keyless_sim::assert_cause;
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, Node, until, wait_for};

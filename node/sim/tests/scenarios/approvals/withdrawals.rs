@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use keyless_signer::wire::course::Ending;
+use keyless_signer::wire::request_facts::Ending;
 use keyless_sim::assert_cause;
 use keyless_wallet::errors::{ApprovalError, PaymentError, SendError, WaitError};
 use serde_json::json;

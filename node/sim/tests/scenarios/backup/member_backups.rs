@@ -208,8 +208,8 @@ async fn backup_of_a_locked_wallet_needs_the_passphrase_to_restore() {
     node.manager.restore(request(Some("right"))).await.unwrap();
     let node = restarted(node, &cluster.chain, &cluster.hub).await;
     let wallet = node.wallet("w");
-    let core = node.manager.core().unwrap();
-    wait_for("the others confirm it", async || !core.state_by_name("w").unwrap().is_unconfirmed()).await;
+    let cosigner = node.manager.cosigner().unwrap();
+    wait_for("the others confirm it", async || !cosigner.state_by_name("w").unwrap().is_unconfirmed()).await;
     let error = send(&wallet, SOME).await.unwrap_err();
     assert_eq!(error.code, -13, "{error}");
     wallet.unlock("right", 600).await.unwrap();
@@ -386,7 +386,7 @@ async fn interrupted_restore_leaves_no_share_and_can_be_retried() {
     std::fs::remove_dir_all(&dir).unwrap();
     std::fs::rename(&killed, &dir).unwrap();
     let node = Node::start(&cluster.chain, machine, options, Some(&cluster.hub)).await;
-    assert!(node.manager.core().unwrap().state_by_name("w").is_none(), "nobody has confirmed it");
+    assert!(node.manager.cosigner().unwrap().state_by_name("w").is_none(), "nobody has confirmed it");
     others.iter().for_each(|peer| cluster.hub.attach(peer));
     restore(&node, &file, false).await.unwrap();
     wait_for("it signs", async || send(&node.wallet("w"), SOME).await.is_ok()).await;
@@ -402,14 +402,14 @@ async fn failed_wallet_load_during_restore_removes_the_share_and_files() {
     // Write a record that the ledger cannot decode.
     let mut damage = Batch::new();
     damage.put(Family::Tx, b"damaged".as_slice(), b"damaged".as_slice());
-    let share_state = cluster.nodes[0].manager.core().unwrap().state_by_name("w").unwrap();
+    let share_state = cluster.nodes[0].manager.cosigner().unwrap().state_by_name("w").unwrap();
     share_state.db().write(&damage, Sync::Yes).unwrap();
     drop(share_state);
     let bad = back_up(&cluster, kept.path(), "bad").await[0].clone();
     let node = lose(cluster.nodes.remove(0), &cluster.chain, &cluster.hub).await;
     restore(&node, &bad, false).await.unwrap_err();
     assert!(!node.options.wallets_dir.join("w").exists());
-    assert!(node.manager.core().unwrap().state_by_name("w").is_none(), "a share without a disk");
+    assert!(node.manager.cosigner().unwrap().state_by_name("w").is_none(), "a share without a disk");
     restore(&node, &good, false).await.unwrap();
     cluster.nodes.push(node);
     cluster.shutdown().await;
@@ -486,7 +486,7 @@ async fn backup_replaces_the_previous_file_atomically() {
 #[keyless_sim::test(threads)]
 async fn backup_during_writes_is_a_consistent_snapshot() {
     let cluster = Cluster::with_wallet(3).await;
-    let share_state = cluster.nodes[0].manager.core().unwrap().state_by_name("w").unwrap();
+    let share_state = cluster.nodes[0].manager.cosigner().unwrap().state_by_name("w").unwrap();
     let mut rows = Batch::new();
     for row in 0..50_000_u32 {
         rows.put(Family::Claims, [b"a row/".as_slice(), &row.to_be_bytes()].concat(), [0_u8; 16]);

@@ -232,8 +232,8 @@ async fn force_restored_with_peer_in_later_epoch(signed: bool) -> (Cluster, Node
 #[keyless_sim::test]
 async fn force_restored_members_resume_despite_later_epoch_after_operator_approval() {
     let (mut cluster, third) = force_restored_with_peer_in_later_epoch(true).await;
-    let core = |node: &Node| Arc::clone(node.manager.core().unwrap());
-    let (first, me) = (core(&cluster.nodes[0]), core(&third).me());
+    let cosigner = |node: &Node| Arc::clone(node.manager.cosigner().unwrap());
+    let (first, me) = (cosigner(&cluster.nodes[0]), cosigner(&third).me());
     wait_for("the third is there", async || first.is_member_online(&me)).await;
     // Only the operators know whether the later epoch can still sign elsewhere.
     for index in [0, 1] {
@@ -340,8 +340,8 @@ async fn force_restored_share_that_no_peer_can_confirm_is_repaired() {
     wallet.answer_approval(&asked[0].id, None).await.unwrap();
     let refused = async || send(&wallet, PAYMENT_AMOUNT).await.unwrap_err();
     wait_for("it says what helps", async || has_cause!(refused().await, Refusal::NotComparable)).await;
-    let core = node.manager.core().unwrap();
-    core.set_membership(MembershipConfig { repairs_itself: true, ..core.membership() });
+    let cosigner = node.manager.cosigner().unwrap();
+    cosigner.set_membership(MembershipConfig { repairs_itself: true, ..cosigner.membership() });
     wait_for("it has a new share, and pays", async || send(&wallet, PAYMENT_AMOUNT).await.is_ok()).await;
     drop(wallet);
     cluster.nodes.push(node);
@@ -489,7 +489,7 @@ async fn backup_contains_only_current_share() {
     });
     cluster.nodes[0].wallet("w").refresh_shares().await.unwrap();
     let previous = |node: &Node| {
-        let share_state = node.manager.core().unwrap().state_by_name("w").unwrap();
+        let share_state = node.manager.cosigner().unwrap().state_by_name("w").unwrap();
         let me = MemberId(node.options.identity.public_key());
         ShareStore::new(Arc::clone(share_state.db()), me).previous().unwrap().map(|keys| keys.epoch)
     };

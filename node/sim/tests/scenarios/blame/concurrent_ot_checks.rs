@@ -162,9 +162,10 @@ async fn coordinator_aborts_all_sessions_of_pair_after_first_failed_ot_check() {
     asker.cluster.hub.detach(&asker.cluster.nodes[1].options.identity.peer_id());
     let signatures: Vec<_> = (0..count)
         .map(|number| {
-            let (core, share_state, subject) = (asker.core(), asker.share_state(), text(&asker, &number.to_string()));
+            let (cosigner, share_state, subject) =
+                (asker.cosigner(), asker.share_state(), text(&asker, &number.to_string()));
             keyless_sim::spawn(async move || {
-                coordinator::sign(core.signing(), &share_state, &subject, Terms::default()).await
+                coordinator::sign(cosigner.signing(), &share_state, &subject, Terms::default()).await
             })
         })
         .collect();
@@ -191,7 +192,7 @@ async fn coordinator_aborts_all_sessions_of_pair_after_first_failed_ot_check() {
 async fn concurrent_honest_sessions_of_three_signers_all_finish() {
     let cluster =
         Cluster::with_wallet_over(FakeChain::new(), 4, |options| options.signing_timeout = WAIT_TIMEOUT).await;
-    let share_state = |index: usize| cluster.nodes[index].manager.core().unwrap().state_by_name("w").unwrap();
+    let share_state = |index: usize| cluster.nodes[index].manager.cosigner().unwrap().state_by_name("w").unwrap();
     assert_eq!(share_state(0).threshold(), 3);
     let mut keys = Vec::new();
     for node in &cluster.nodes {

@@ -77,17 +77,17 @@ async fn malformed_nonces_are_kept_verbatim_as_evidence() {
             }
         }
     });
-    let core = cluster.nodes[0].manager.core().unwrap().clone();
-    until("the coordinator sees the liar", || core.is_member_online(&liar)).await;
+    let cosigner = cluster.nodes[0].manager.cosigner().unwrap().clone();
+    until("the coordinator sees the liar", || cosigner.is_member_online(&liar)).await;
     sign(&cluster.nodes[0].wallet("w"), spend(coins[0])).await.unwrap();
     drop(lie.await.unwrap());
-    let row = only(accusations(&core.state_by_name("w").unwrap()).unwrap(), liar);
+    let row = only(accusations(&cosigner.state_by_name("w").unwrap()).unwrap(), liar);
     let expected =
         Expected { me: victim, sender: liar, wallet: None, epoch: None, session: None, attempt: None, round: None };
     let shown = Envelope::open(&row.evidence[0], &expected).unwrap().into_envelope();
     let message: Message = postcard::from_bytes(&shown.body).unwrap();
     assert_eq!(message, Message::Nonces(Blob(vec![2; 65])));
-    drop(core);
+    drop(cosigner);
     cluster.shutdown().await;
 }
 
@@ -169,7 +169,7 @@ async fn ceremony_requires_every_members_session_id_contribution() {
 }
 
 fn third_member_accusations(one: &Proposer) -> Vec<Accusation> {
-    accusations(&one.asker.cluster.nodes[1].manager.core().unwrap().state_by_name("w").unwrap()).unwrap()
+    accusations(&one.asker.cluster.nodes[1].manager.cosigner().unwrap().state_by_name("w").unwrap()).unwrap()
 }
 
 #[keyless_sim::test]
@@ -337,11 +337,11 @@ async fn false_complaint_is_blamed_with_the_complaint_as_evidence() {
         assert!(why.contains("made a false complaint"), "{why}");
     }
     for node in &one.asker.cluster.nodes {
-        let core = node.manager.core().unwrap();
-        let rows = accusations(&core.state_by_name("w").unwrap()).unwrap();
+        let cosigner = node.manager.cosigner().unwrap();
+        let rows = accusations(&cosigner.state_by_name("w").unwrap()).unwrap();
         assert_eq!(rows.len(), 1, "{rows:?}");
         assert_eq!((rows[0].member, rows[0].kind.as_str()), (liar, "false complaint"));
-        let (me, session) = (core.me(), Some(header.session));
+        let (me, session) = (cosigner.me(), Some(header.session));
         let expected = Expected { me, sender: liar, wallet: None, epoch: None, session, attempt: None, round: None };
         let shown = Envelope::open(&rows[0].evidence[0], &expected).unwrap().into_envelope().body;
         assert_eq!(postcard::from_bytes::<Message>(&shown).unwrap(), complaint);

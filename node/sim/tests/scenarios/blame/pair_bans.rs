@@ -19,12 +19,12 @@ use crate::backup::restore::{back_up, lose_all, restore};
 use crate::policy::enforcement::funded;
 
 fn share_state(cluster: &Cluster, index: usize) -> Arc<EpochState> {
-    cluster.nodes[index].manager.core().unwrap().state_by_name("w").unwrap()
+    cluster.nodes[index].manager.cosigner().unwrap().state_by_name("w").unwrap()
 }
 
 /// Records that member `one` saw member `other` fail a check.
 fn ban(cluster: &Cluster, one: usize, other: usize) {
-    let (share_state, other) = (share_state(cluster, one), cluster.nodes[other].manager.core().unwrap().me());
+    let (share_state, other) = (share_state(cluster, one), cluster.nodes[other].manager.cosigner().unwrap().me());
     share_state.ban(share_state.index_of(&other).unwrap(), "a failed check".to_owned(), 7).unwrap();
 }
 
@@ -124,7 +124,8 @@ async fn lifting_a_ban_needs_both_operators() {
     }
     sign(&wallets[0], &key).await.unwrap();
     // A lifted ban does not return on reconnection, or when its announcement is replayed.
-    let (accuser, accused) = (cluster.nodes[1].manager.core().unwrap(), cluster.nodes[0].manager.core().unwrap().me());
+    let (accuser, accused) =
+        (cluster.nodes[1].manager.cosigner().unwrap(), cluster.nodes[0].manager.cosigner().unwrap().me());
     let session = SessionId::opened_by(&accuser.me(), rand::random());
     let header = SessionHeader { wallet: share_state(&cluster, 0).wallet(), epoch: Epoch(1), session };
     // A ban announced for a future epoch is also ignored, because no new pair setup would lift it.
@@ -163,11 +164,11 @@ async fn embedded_cosigners_lift_a_ban_on_refresh() {
     let wallet = node.wallet("w");
     let key = legacy(&wallet).await;
     let keys = node.manager.loaded("w").unwrap().keys().unwrap();
-    let core = keys.quorum.core().clone();
+    let cosigner = keys.quorum.cosigner().clone();
     let other = keys.share_state.others().next().unwrap();
     keys.share_state.ban(keys.share_state.index_of(&other).unwrap(), "a failed check".to_owned(), 7).unwrap();
     wallet.refresh_shares().await.unwrap();
-    assert!(core.state_by_name("w").unwrap().bans().is_empty());
+    assert!(cosigner.state_by_name("w").unwrap().bans().is_empty());
     sign(&wallet, &key).await.unwrap();
     node.manager.shutdown().await;
 }

@@ -181,11 +181,11 @@ async fn a_proposal_cannot_change_or_withhold_the_terms_or_import_keys() {
     let repair = Proposal { kind: ReshareKind::Repair(newcomer), dealers: vec![dealer, raw.me], ..refresh_by(&raw) };
     let with = |fallback| {
         Message::Reshare(Box::new(Proposal {
-            facts: Invitation { fallback, ..repair.facts.clone() },
+            invitation: Invitation { fallback, ..repair.invitation.clone() },
             ..repair.clone()
         }))
     };
-    let agreed = repair.facts.fallback.clone().unwrap();
+    let agreed = repair.invitation.fallback.clone().unwrap();
     let widened = Fallback::new(agreed.base(), terms(Network::Regtest, &[1, 9], DELAY));
     for (member, fallback) in [(dealer, None), (dealer, Some(widened.clone())), (newcomer, Some(widened))] {
         let answer = raw.ask(member, &with(fallback)).await;

@@ -111,8 +111,8 @@ async fn gossip_about_an_unseen_payment_pins_one_coin_and_does_not_block() {
         .read(&mut |wallet| coins = wallet.unspent(&Default::default()).iter().map(|coin| coin.outpoint).collect());
     drop(wallets);
     let raw = ScriptedMember::replace(&mut cluster, 2).await;
-    let told = |name: &str, input| GossipedPayment { name: digest(name), input };
-    let to = cluster.nodes[0].manager.core().unwrap().me();
+    let told = |name: &str, input| GossipedPayment { key_digest: digest(name), input };
+    let to = cluster.nodes[0].manager.cosigner().unwrap().me();
     // Later gossip from the same member does not retract earlier records.
     for (name, coins) in [(IDEMPOTENCY_KEY, &coins[..2]), ("another", &coins[2..])] {
         raw.send(to, &raw.header(), &Message::GossipedPayments(coins.iter().map(|coin| told(name, *coin)).collect()));
@@ -130,10 +130,10 @@ fn is_kept(cluster: &Cluster, teller: MemberId, number: u32) -> bool {
     let (share_state, name) = (share_state(cluster, 0), number.to_string());
     let header =
         SessionHeader { wallet: share_state.wallet(), epoch: share_state.epoch(), session: SessionId([0; 32]) };
-    let payments = vec![GossipedPayment { name: digest(&name), input: coin(number) }];
+    let payments = vec![GossipedPayment { key_digest: digest(&name), input: coin(number) }];
     payments::on_payments(
-        cluster.nodes[0].manager.core().unwrap().limits(),
-        cluster.nodes[0].manager.core().unwrap().shares(),
+        cluster.nodes[0].manager.cosigner().unwrap().limits(),
+        cluster.nodes[0].manager.cosigner().unwrap().shares(),
         teller,
         &header,
         payments,
@@ -144,7 +144,7 @@ fn is_kept(cluster: &Cluster, teller: MemberId, number: u32) -> bool {
 #[keyless_sim::test]
 async fn gossip_is_stored_only_from_unsuspended_members() {
     let cluster = Cluster::with_wallet(3).await;
-    let [second, third] = [1, 2].map(|node| cluster.nodes[node].manager.core().unwrap().me());
+    let [second, third] = [1, 2].map(|node| cluster.nodes[node].manager.cosigner().unwrap().me());
     cluster.nodes[0].wallet("w").suspend(&name(&cluster, 2), Some("stolen")).await.unwrap();
     assert!(!is_kept(&cluster, MemberId([7; 32]), 0), "a stranger's");
     assert!(!is_kept(&cluster, third, 1), "a suspended member's");
@@ -155,7 +155,7 @@ async fn gossip_is_stored_only_from_unsuspended_members() {
 #[keyless_sim::test]
 async fn gossip_flood_is_rate_limited() {
     let cluster = Cluster::with_wallet(3).await;
-    let (teller, started) = (cluster.nodes[1].manager.core().unwrap().me(), Instant::now());
+    let (teller, started) = (cluster.nodes[1].manager.cosigner().unwrap().me(), Instant::now());
     let kept = (0..1_000).filter(|number| is_kept(&cluster, teller, *number)).count() as u64;
     assert!((200..=257 + started.elapsed().as_secs()).contains(&kept), "{kept}");
     cluster.shutdown().await;
@@ -167,14 +167,20 @@ async fn response_with_more_gossiped_coins_than_max_members_is_ignored() {
     for (said, counted) in [(15, MAX_MEMBERS), (16, 0)] {
         let mut cluster = Cluster::with_wallet(3).await;
         let raw = ScriptedMember::replace(&mut cluster, 2).await;
-        let (core, liar) = (cluster.nodes[0].manager.core().unwrap(), raw.me);
+        let (cosigner, liar) = (cluster.nodes[0].manager.cosigner().unwrap(), raw.me);
         grant_all_idempotency_keys(raw, (0..said).map(coin).collect());
-        until("the liar is there", || core.is_member_online(&liar)).await;
+        until("the liar is there", || cosigner.is_member_online(&liar)).await;
         let lease = async || {
-            idempotency::lease(core.key_leases(), &share_state(&cluster, 0), IDEMPOTENCY_KEY, Duration::ZERO, &|| false)
-                .await
-                .unwrap()
-                .gossiped_coins()
+            idempotency::lease(
+                cosigner.key_leases(),
+                &share_state(&cluster, 0),
+                IDEMPOTENCY_KEY,
+                Duration::ZERO,
+                &|| false,
+            )
+            .await
+            .unwrap()
+            .gossiped_coins()
         };
         assert_eq!(lease().await.len(), counted);
         cluster.shutdown().await;
@@ -187,7 +193,7 @@ async fn member_with_gossip_from_more_than_max_members_still_grants_the_key() {
     let mut cluster = Cluster::with_wallet(2).await;
     let mut batch = Batch::new();
     for teller in 0..20_u8 {
-        let told = vec![GossipedPayment { name: digest(IDEMPOTENCY_KEY), input: coin(teller.into()) }];
+        let told = vec![GossipedPayment { key_digest: digest(IDEMPOTENCY_KEY), input: coin(teller.into()) }];
         batch.put(Family::Claims, [b"hearsay/", &[teller; 32][..]].concat(), postcard::to_allocvec(&told).unwrap());
     }
     let first = cluster.nodes[0].options.identity.peer_id();
@@ -197,10 +203,10 @@ async fn member_with_gossip_from_more_than_max_members_still_grants_the_key() {
     });
     share_state(&cluster, 1).db().write(&batch, Sync::Yes).unwrap();
     stopped(&mut cluster, 1, true, |_| {}).await;
-    let [core, other] = [0, 1].map(|node| cluster.nodes[node].manager.core().unwrap());
-    until("it is back", || core.is_member_online(&other.me())).await;
+    let [cosigner, other] = [0, 1].map(|node| cluster.nodes[node].manager.cosigner().unwrap());
+    until("it is back", || cosigner.is_member_online(&other.me())).await;
     let lease = async || {
-        idempotency::lease(core.key_leases(), &share_state(&cluster, 0), IDEMPOTENCY_KEY, Duration::ZERO, &|| false)
+        idempotency::lease(cosigner.key_leases(), &share_state(&cluster, 0), IDEMPOTENCY_KEY, Duration::ZERO, &|| false)
             .await
             .unwrap()
             .gossiped_coins()

@@ -79,7 +79,7 @@ async fn key_is_not_bound_to_coins_reserved_by_another_payment() {
         let wallet = loaded.wallet();
         wallet.ledger().open_coins().map(|(coin, _)| coin).collect()
     };
-    let share_state = |node: usize| cluster.nodes[node].manager.core().unwrap().state_by_name("w").unwrap();
+    let share_state = |node: usize| cluster.nodes[node].manager.cosigner().unwrap().state_by_name("w").unwrap();
     let members: Vec<_> = cluster.nodes.iter().map(|node| MemberId(node.options.identity.public_key())).collect();
     let unknown_outpoint = Txid::from_byte_array([7; 32]);
     let taken: Vec<_> = [(1, 2), (2, 1)]
@@ -124,7 +124,7 @@ async fn refused_payment_leaves_no_idempotency_record() {
     pay(&wallets[0], ONE).await.unwrap_err();
     for node in &cluster.nodes {
         assert_eq!(
-            node.manager.core().unwrap().state_by_name("w").unwrap().payments().payment("invoice 7").unwrap(),
+            node.manager.cosigner().unwrap().state_by_name("w").unwrap().payments().payment("invoice 7").unwrap(),
             None
         );
     }
@@ -148,8 +148,9 @@ async fn retry_at_another_member_conflicts_with_the_incomplete_attempt() {
     });
     let error = pay(&wallets[0], ONE).await.unwrap_err();
     cluster.hub.clear_rule();
-    let known =
-        |node: &Node| node.manager.core().unwrap().state_by_name("w").unwrap().payments().payment("invoice 7").unwrap();
+    let known = |node: &Node| {
+        node.manager.cosigner().unwrap().state_by_name("w").unwrap().payments().payment("invoice 7").unwrap()
+    };
     let tried: Vec<_> = cluster.nodes.iter().filter_map(known).collect();
     assert!(!tried.is_empty() && known(&cluster.nodes[0]).is_none(), "{error}; those whose shares left: {tried:?}");
     let txid = pay(&wallets[2], ONE).await.unwrap();
@@ -172,10 +173,11 @@ async fn byzantine_member_cannot_poison_an_idempotency_key() {
     let (share_state, output) = (asker.share_state(), asker.output.clone());
     let under = |request: &mut SignRequest| request.idempotency_key = Some("invoice 7".to_owned());
     // While the honest coordinator holds the key, requests from other coordinators are refused.
-    let core = Arc::clone(asker.cluster.nodes[1].manager.core().unwrap());
-    let share = core.state_by_name("w").unwrap();
-    let lease =
-        idempotency::lease(core.key_leases(), &share, "invoice 7", Duration::from_secs(60), &|| false).await.unwrap();
+    let cosigner = Arc::clone(asker.cluster.nodes[1].manager.cosigner().unwrap());
+    let share = cosigner.state_by_name("w").unwrap();
+    let lease = idempotency::lease(cosigner.key_leases(), &share, "invoice 7", Duration::from_secs(60), &|| false)
+        .await
+        .unwrap();
     assert_eq!(asker.refused(under).await, Refusal::KeyHeld);
     drop(lease);
     // Afterwards, a foreign coin that the Byzantine member includes in every request does not bind the key to anything.
@@ -207,11 +209,12 @@ async fn byzantine_member_cannot_poison_an_idempotency_key() {
 #[keyless_sim::test]
 async fn key_held_by_a_member_delays_but_does_not_block_payment() {
     let (cluster, wallets) = funded().await;
-    let core = cluster.nodes[1].manager.core().unwrap().clone();
-    let share_state = core.state_by_name("w").unwrap();
-    let lease = idempotency::lease(core.key_leases(), &share_state, "invoice 7", Duration::from_secs(60), &|| false)
-        .await
-        .unwrap();
+    let cosigner = cluster.nodes[1].manager.cosigner().unwrap().clone();
+    let share_state = cosigner.state_by_name("w").unwrap();
+    let lease =
+        idempotency::lease(cosigner.key_leases(), &share_state, "invoice 7", Duration::from_secs(60), &|| false)
+            .await
+            .unwrap();
     let started = Instant::now();
     let txid = pay(&wallets[0], ONE).await.unwrap();
     assert!(started.elapsed() >= cluster.nodes[0].options.signing_timeout, "{:?}", started.elapsed());
@@ -240,7 +243,7 @@ async fn uncorroborated_record_is_neither_trusted_nor_paid_again() {
     let other = wallets[0].send(&payment(script, ONE), &SendNote::default()).await.unwrap().txid;
     let made = cluster.chain.mempool_transaction(&other).unwrap();
     let inputs: Vec<_> = made.input.iter().map(|input| input.previous_output).collect();
-    let share_state = cluster.nodes[1].manager.core().unwrap().state_by_name("w").unwrap();
+    let share_state = cluster.nodes[1].manager.cosigner().unwrap().state_by_name("w").unwrap();
     share_state.payments().remember_payment("invoice 7", unsigned_txid(&made), &inputs).unwrap();
     let error = pay(&wallets[0], ONE).await.unwrap_err();
     assert_cause!(error, SendError::TooFewWitnesses { txid, witnesses: 1, .. } if *txid == other);
@@ -262,7 +265,7 @@ async fn single_record_is_trusted_when_the_other_signer_is_offline() {
     let other = wallets[0].send(&payment(script, ONE), &SendNote::default()).await.unwrap().txid;
     let made = cluster.chain.mempool_transaction(&other).unwrap();
     let inputs: Vec<_> = made.input.iter().map(|input| input.previous_output).collect();
-    let share_state = |node: usize| cluster.nodes[node].manager.core().unwrap().state_by_name("w").unwrap();
+    let share_state = |node: usize| cluster.nodes[node].manager.cosigner().unwrap().state_by_name("w").unwrap();
     let unsigned = unsigned_txid(&made);
     let (signer, third) = if share_state(1).enforcer().has_signed(&unsigned).unwrap() { (1, 2) } else { (2, 1) };
     assert!(share_state(signer).enforcer().has_signed(&unsigned).unwrap());
@@ -301,7 +304,7 @@ pub fn grant_all_idempotency_keys(mut raw: ScriptedMember, heard_of: Vec<OutPoin
 #[keyless_sim::test]
 async fn key_held_by_a_byzantine_member_at_a_required_signer_expires() {
     let Requester { cluster, mut raw, victim, .. } = Requester::new(AddressType::Bech32).await;
-    let request = KeyRequest { name: digest("invoice 7"), token: raw.fresh(), seconds: 3_600 };
+    let request = KeyRequest { key_digest: digest("invoice 7"), token: raw.fresh(), seconds: 3_600 };
     let taken = raw.ask(victim, &Message::LeaseKey(request)).await;
     assert!(matches!(taken, Message::KeyLease(KeyAnswer { held: false, .. })), "{taken:?}");
     grant_all_idempotency_keys(raw, Vec::new());
@@ -326,7 +329,7 @@ async fn single_members_record_cannot_force_spending_an_unsafe_coin() {
     cluster.chain.submit(&sent, true).unwrap();
     wallets[0].synced().await.unwrap();
     let coin = OutPoint::new(sent.compute_txid(), 0);
-    let liar = cluster.nodes[2].manager.core().unwrap().state_by_name("w").unwrap();
+    let liar = cluster.nodes[2].manager.cosigner().unwrap().state_by_name("w").unwrap();
     liar.payments().remember_payment("invoice 7", Txid::from_byte_array([1; 32]), &[coin]).unwrap();
     let txid = pay(&wallets[0], ONE).await.unwrap();
     let made = cluster.chain.mempool_transaction(&txid).unwrap();
@@ -360,7 +363,7 @@ async fn payment_that_can_no_longer_confirm_is_neither_returned_nor_repeated() {
     // The key is also used up by a payment that was signed but never seen, if too many members report it for all to be
     // lying.
     let says = |node: usize, name: &str| {
-        let share_state = cluster.nodes[node].manager.core().unwrap().state_by_name("w").unwrap();
+        let share_state = cluster.nodes[node].manager.cosigner().unwrap().state_by_name("w").unwrap();
         share_state.payments().remember_payment(name, Txid::from_byte_array([1; 32]), &[gone]).unwrap();
     };
     says(1, "invoice 9");
@@ -371,7 +374,7 @@ async fn payment_that_can_no_longer_confirm_is_neither_returned_nor_repeated() {
     // While another payment spends the same coin, either one may still confirm.
     let other = pay_with_key("invoice 11", &wallets[0], ONE).await.unwrap();
     let coin = cluster.chain.mempool_transaction(&other).unwrap().input[0].previous_output;
-    let share_state = cluster.nodes[0].manager.core().unwrap().state_by_name("w").unwrap();
+    let share_state = cluster.nodes[0].manager.cosigner().unwrap().state_by_name("w").unwrap();
     share_state.payments().remember_payment("invoice 12", Txid::from_byte_array([2; 32]), &[coin]).unwrap();
     let error = pay_with_key("invoice 12", &wallets[0], ONE).await.unwrap_err();
     assert_cause!(error, SendError::CoinSpentInMempool { by, .. } if *by == other);

@@ -65,12 +65,12 @@ async fn byzantine_keygen_outcome_leaves_no_member_without_its_share() {
     until("the liar has heard from all", || has_wallet(&cluster.nodes[2])).await;
     let liar = ScriptedMember::replace(&mut cluster, 2).await;
     assert!(!task.await.unwrap());
-    let members: Vec<MemberId> = cluster.nodes.iter().map(|node| node.manager.core().unwrap().me()).collect();
+    let members: Vec<MemberId> = cluster.nodes.iter().map(|node| node.manager.cosigner().unwrap().me()).collect();
     let tells = Arc::new(AtomicBool::new(false));
     let asked = lie(liar, members[0], Arc::clone(&tells));
     let times = || members.iter().map(|member| asked.lock().unwrap().get(member).copied().unwrap_or(0)).min();
     until("both have asked more than once", || times() > Some(1)).await;
-    let pending = |node: &Node| node.manager.core().unwrap().has_pending();
+    let pending = |node: &Node| node.manager.cosigner().unwrap().has_pending();
     assert!(cluster.nodes.iter().all(|node| pending(node) && !has_wallet(node)), "both keep their shares and wait");
 
     tells.store(true, Ordering::Relaxed);
@@ -118,7 +118,7 @@ async fn unfinished_keygens_are_limited_and_can_be_abandoned() {
         there == names[1..]
     };
     until("the others live", || cluster.nodes.iter().all(live)).await;
-    until("nothing waits", || cluster.nodes.iter().all(|node| !node.manager.core().unwrap().has_pending())).await;
+    until("nothing waits", || cluster.nodes.iter().all(|node| !node.manager.cosigner().unwrap().has_pending())).await;
     cluster.nodes[0].create("v0").await.unwrap();
     cluster.shutdown().await;
 }

@@ -13,12 +13,12 @@ use crate::signing::request_refusals::Requester;
 
 /// Builds an invitation to a new wallet with the same members.
 pub fn invitation(asker: &Requester, name: &str) -> Invitation {
-    let core = asker.core();
+    let cosigner = asker.cosigner();
     Invitation {
         version: PROTOCOL_VERSION,
         name: name.to_owned(),
-        network: core.network().magic().to_bytes(),
-        genesis: core.genesis(),
+        network: cosigner.network().magic().to_bytes(),
+        genesis: cosigner.genesis(),
         threshold: 2,
         members: asker.raw.share_state.members().to_vec(),
         split: false,
@@ -33,7 +33,7 @@ pub fn header(asker: &Requester, invitation: &Invitation) -> SessionHeader {
     let split = if invitation.split { Split::Accepted } else { Split::Refused };
     let roster = Roster::new(invitation.threshold, invitation.members.clone(), split).unwrap();
     let session: SessionId = asker.raw.fresh();
-    let wallet = DkgParams::wallet_id(&invitation.name, asker.core().network(), &roster, &session);
+    let wallet = DkgParams::wallet_id(&invitation.name, asker.cosigner().network(), &roster, &session);
     SessionHeader { wallet, epoch: Epoch(0), session }
 }
 

@@ -134,7 +134,10 @@ async fn every_ceremony_finishes(members: usize, link: Link) {
 }
 
 fn is_idle(cluster: &Cluster) -> bool {
-    cluster.nodes.iter().all(|node| node.manager.core().unwrap().sessions().iter().all(|row| !row.kind.is_ceremony()))
+    cluster
+        .nodes
+        .iter()
+        .all(|node| node.manager.cosigner().unwrap().sessions().iter().all(|row| !row.kind.is_ceremony()))
 }
 
 #[keyless_sim::test]
@@ -199,9 +202,9 @@ async fn signer_that_claims_a_transfer_for_ever_is_replaced() {
     let coordinator = MemberId(cluster.nodes[0].options.identity.public_key());
     links::set_all(Link::STEPWISE);
     links::set(keyless_p2p::cosigners::peer_id_of(liar.me.0), LAN);
-    let core = cluster.nodes[0].manager.core().unwrap();
+    let cosigner = cluster.nodes[0].manager.cosigner().unwrap();
     let claims = async {
-        let attempt = || core.sessions().into_iter().find(|row| row.signers.contains(&liar.me));
+        let attempt = || cosigner.sessions().into_iter().find(|row| row.signers.contains(&liar.me));
         until("the liar is asked", || attempt().is_some()).await;
         let header = SessionHeader { session: attempt().unwrap().id, ..liar.header() };
         loop {

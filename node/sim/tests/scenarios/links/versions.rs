@@ -22,8 +22,11 @@ async fn ceremonies_wait_for_an_outdated_member_and_name_it() {
         }
     }
     let share_state = crate::rollback::detection::share_state(&cluster, 0);
-    let core = cluster.nodes[0].manager.core().unwrap();
-    assert_eq!(keyless_cosigner::protocol::status::unready(core.transport(), &share_state).await, Default::default());
+    let cosigner = cluster.nodes[0].manager.cosigner().unwrap();
+    assert_eq!(
+        keyless_cosigner::protocol::status::unready(cosigner.transport(), &share_state).await,
+        Default::default()
+    );
     links::set_outdated(old, false);
     let refreshed = wallet.refresh_shares().await.unwrap();
     assert_eq!((refreshed.epoch, refreshed.absent.len()), (1, 0));

@@ -32,7 +32,7 @@ fn cheap(amount: f64) -> Value {
 
 /// Member 0 relays these transactions, and asks to spend the wallet's output of the last. Returns the signer's refusal.
 async fn refusal_of_child(office: &Office, ancestors: &[&Transaction], also: &[OutPoint]) -> Option<String> {
-    let liar = office.0.nodes[0].manager.core().unwrap();
+    let liar = office.0.nodes[0].manager.cosigner().unwrap();
     ancestors.iter().for_each(|tx| gossip::announce(liar.peers(), &liar.state_by_name("w").unwrap(), tx));
     a_while().await;
     let parent = ancestors.last().unwrap();

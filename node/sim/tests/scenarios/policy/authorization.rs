@@ -17,10 +17,10 @@ use keyless_cosigner::wire::{Blob, InputKey, OutputKey, Subject};
 use keyless_cosigner::{Cosigner, EpochState, QuorumError};
 use keyless_rpc::wallet::backend::{PsbtOptions, SighashType, WalletHandle};
 use keyless_signer::gate::{self, Permit};
-use keyless_signer::schema::approval::{Approval, Payment};
+use keyless_signer::schema::approval::{Payment, Question};
 use keyless_signer::state::leases::MAX_REPORTED;
 use keyless_signer::validate::checked::Checked;
-use keyless_signer::validate::facts;
+use keyless_signer::validate::policy_input;
 use keyless_signer::validate::summary::Requester;
 use keyless_signer::wire::refusal::{Refusal, peer_name};
 use keyless_sim::cluster::{Cluster, wait_for};
@@ -43,7 +43,7 @@ const CHANGE: KeyId = KeyId { chain: ChainId::new(AddressType::Bech32, Branch::C
 /// One member of a three-member quorum, called directly without a coordinator.
 struct Member {
     cluster: Cluster,
-    core: Arc<Cosigner>,
+    cosigner: Arc<Cosigner>,
     share_state: Arc<EpochState>,
     wallet: Arc<dyn WalletHandle>,
 }
@@ -51,9 +51,9 @@ struct Member {
 impl Member {
     async fn new() -> Self {
         let (cluster, mut wallets) = funded().await;
-        let core = Arc::clone(cluster.nodes[0].manager.core().unwrap());
-        let share_state = core.state_by_name("w").unwrap();
-        Self { cluster, core, share_state, wallet: wallets.remove(0) }
+        let cosigner = Arc::clone(cluster.nodes[0].manager.cosigner().unwrap());
+        let share_state = cosigner.state_by_name("w").unwrap();
+        Self { cluster, cosigner, share_state, wallet: wallets.remove(0) }
     }
 
     /// Mines a new coin to the test key.
@@ -67,7 +67,8 @@ impl Member {
     }
 
     fn subject(&self, subject: &Subject, name: Option<&str>) -> Checked {
-        Checked::new(self.core.chain().as_ref(), &self.share_state, self.share_state.member(), subject, name).unwrap()
+        Checked::new(self.cosigner.chain().as_ref(), &self.share_state, self.share_state.member(), subject, name)
+            .unwrap()
     }
 
     /// Validates a request to sign the first input.
@@ -78,10 +79,10 @@ impl Member {
     }
 
     async fn decide(&self, checked: &Checked) -> Result<Permit, Refusal> {
-        let (coordinator, agreed) = (self.core.me(), vec![self.share_state.me()]);
-        let asking =
+        let (coordinator, agreed) = (self.cosigner.me(), vec![self.share_state.me()]);
+        let requester =
             Requester { coordinator, session: None, agreed, approval_seconds: 60, provenance: Default::default() };
-        gate::decide(&self.core.signer(), &self.share_state, &asking, checked).await
+        gate::decide(&self.cosigner.signer(), &self.share_state, &requester, checked).await
     }
 
     /// Authorizes the same request repeatedly until a decision is omitted from the audit log.
@@ -103,8 +104,8 @@ impl Member {
         (entry.outcome, entry.detail)
     }
 
-    fn question(&self, checked: &Checked) -> Approval {
-        let open = self.share_state.enforcer().pending_approvals(self.core.chain().now());
+    fn question(&self, checked: &Checked) -> Question {
+        let open = self.share_state.enforcer().pending_approvals(self.cosigner.chain().now());
         open.into_iter().find(|(request, _)| *request == checked.request).unwrap().1
     }
 }
@@ -112,7 +113,7 @@ impl Member {
 #[keyless_sim::test]
 async fn authorization_is_rechecked_before_a_partial_signature_is_released() {
     let member = Member::new().await;
-    let Member { cluster, core, share_state, wallet } = &member;
+    let Member { cluster, cosigner, share_state, wallet } = &member;
     let open = strict(vec![rule("all", None, Action::Sign)]);
     member.follow(&open).await;
     let coin = member.coin();
@@ -123,17 +124,17 @@ async fn authorization_is_rechecked_before_a_partial_signature_is_released() {
     authorize::sync(share_state).unwrap();
     assert_eq!(share_state.enforcer().synced_count(), settled + 1);
 
-    let release = async || allowed.commit(&core.signer()).await;
+    let release = async || allowed.commit(&cosigner.signer()).await;
     assert_eq!(release().await, Ok(()));
     // One block advances the clock by ten minutes.
     member.coin();
     assert_eq!(release().await, Ok(()));
-    authorize::failed(core.chain().as_ref(), share_state, allowed.audit(), &QuorumError::Stopped);
+    authorize::failed(cosigner.chain().as_ref(), share_state, allowed.audit(), &QuorumError::Stopped);
     let times: Vec<u64> =
         share_state.enforcer().entries(4, 0).unwrap().iter().map(|(_, _, entry)| entry.time).collect();
     assert!(times[2].min(times[3]) >= times[0] + 600, "{times:?}");
     let other = member.checked(&spend(member.coin()), &[], Some("rent"));
-    assert_eq!(member.decide(&other).await.unwrap().commit(&core.signer()).await, Err(Refusal::OtherTransaction));
+    assert_eq!(member.decide(&other).await.unwrap().commit(&cosigner.signer()).await, Err(Refusal::OtherTransaction));
     // Another transaction now spends the coin. The policy decides whether that matters.
     let mut rival = spend_to(coin, ONE).unsigned_tx;
     rival.input[0].witness.push([1_u8]);
@@ -147,16 +148,16 @@ async fn authorization_is_rechecked_before_a_partial_signature_is_released() {
     member.follow(&Policy { test_acceptance: false, ..strict(Vec::new()) }).await;
     assert_eq!(release().await, Err(Refusal::Policy(Denial::NoRule)));
     member.follow(&trusting).await;
-    let me = peer_name(&core.me());
+    let me = peer_name(&cosigner.me());
     wallet.suspend(&me, Some("a test")).await.unwrap();
     assert_eq!(release().await, Err(Refusal::Suspended(me.clone())));
     wallet.suspend(&me, None).await.unwrap();
     // The member detects that it was rolled back.
     rollback::compare(
-        core.transport(),
+        cosigner.transport(),
         share_state,
-        core.me(),
-        Some(&counter_proving_rollback(share_state, core.identity())),
+        cosigner.me(),
+        Some(&counter_proving_rollback(share_state, cosigner.identity())),
     );
     assert_eq!(release().await, Err(Refusal::RolledBack));
     assert_eq!(member.decide(&checked).await.unwrap_err(), Refusal::RolledBack);
@@ -166,7 +167,7 @@ async fn authorization_is_rechecked_before_a_partial_signature_is_released() {
 #[keyless_sim::test]
 async fn request_whose_key_a_successor_has_taken_meanwhile_counts_as_not_signed() {
     let member = Member::new().await;
-    let Member { cluster, core, share_state, .. } = &member;
+    let Member { cluster, cosigner, share_state, .. } = &member;
     let open = strict(vec![rule("all", None, Action::Sign)]);
     member.follow(&open).await;
     cluster.nodes[0].create("new").await.unwrap();
@@ -178,9 +179,9 @@ async fn request_whose_key_a_successor_has_taken_meanwhile_counts_as_not_signed(
     let checked = member.checked(&spend(coin), &[], Some("rent"));
     let allowed = member.decide(&checked).await.unwrap();
 
-    let successor = core.state_by_name("new").unwrap();
+    let successor = cosigner.state_by_name("new").unwrap();
     assert!(successor.payments().remember_payment("rent", Txid::all_zeros(), &[OutPoint::null()]).unwrap());
-    let released = allowed.commit(&core.signer()).await;
+    let released = allowed.commit(&cosigner.signer()).await;
     assert_eq!(released, Err(Refusal::OtherTransaction));
     drop(allowed);
     let log = share_state.enforcer().entries(10, 0).unwrap();
@@ -243,7 +244,7 @@ async fn operator_is_told_that_a_transaction_may_sign_an_unknown_text() {
 #[keyless_sim::test]
 async fn signatures_approval_requests_and_refusals_are_logged_in_full() {
     let member = Member::new().await;
-    let Member { cluster, core, share_state, wallet } = &member;
+    let Member { cluster, cosigner, share_state, wallet } = &member;
     let all = |action| Policy {
         max_fee: None,
         max_fee_rate_sat_kvb: None,
@@ -304,13 +305,13 @@ async fn signatures_approval_requests_and_refusals_are_logged_in_full() {
     let refused = Refusal::Mempool("txn-mempool-conflict".to_owned());
     assert_eq!(member.decide(&two).await.unwrap_err(), refused);
     assert_eq!(member.logged(), ("refuse".to_owned(), format!("{paid}; {refused}")));
-    finished::try_finished(core.chain().as_ref(), share_state, core.me(), &paying(&[ONE]).unsigned_tx).await;
+    finished::try_finished(cosigner.chain().as_ref(), share_state, cosigner.me(), &paying(&[ONE]).unsigned_tx).await;
     let (_, detail) = member.logged();
     assert!(detail.ends_with("refused by the mempool: txn-mempool-conflict"), "{detail}");
 
     // Nothing is logged for a transaction that has already been mined.
     let (mined, head) = (cluster.chain.mine(&script).remove(0), share_state.enforcer().head());
-    finished::try_finished(core.chain().as_ref(), share_state, core.me(), &mined).await;
+    finished::try_finished(cosigner.chain().as_ref(), share_state, cosigner.me(), &mined).await;
     assert_eq!(share_state.enforcer().head(), head);
 
     // The approval request shows the operator all the details.
@@ -321,15 +322,15 @@ async fn signatures_approval_requests_and_refusals_are_logged_in_full() {
     let asked = member.checked(&psbt, &[OutputKey { output: 1, key: CHANGE }], None);
     assert_eq!(member.decide(&asked).await.unwrap_err(), Refusal::NeedsApproval);
     let question = member.question(&asked);
-    let expected = Approval {
+    let expected = Question {
         txid: Some(tx.compute_txid()),
         transaction: bitcoin::consensus::serialize(&tx),
         payments: vec![Payment { script: tx.output[0].script_pubkey.to_bytes(), sat: ONE.to_sat() }],
         change_sat: (ONE * 2).to_sat(),
         fee_sat: Some((ONE * 47).to_sat()),
-        agreed: vec![core.me()],
+        agreed: vec![cosigner.me()],
         concerns: Some(Vec::new()),
-        ..Approval::new(core.me(), "all", question.asked, 60)
+        ..Question::new(cosigner.me(), "all", question.asked, 60)
     };
     assert_eq!(question, expected);
     let legacy = KeyId { chain: ChainId::new(AddressType::Legacy, Branch::External), index: 0 };
@@ -337,7 +338,7 @@ async fn signatures_approval_requests_and_refusals_are_logged_in_full() {
     assert_eq!(member.decide(&text).await.unwrap_err(), Refusal::NeedsApproval);
     let question = member.question(&text);
     let script = share_state.keys().derive(legacy).unwrap().script;
-    assert_eq!((question.text.as_str(), question.signer.as_deref()), ("hello", Some(script.as_bytes())));
+    assert_eq!((question.text.as_str(), question.signing_address.as_deref()), ("hello", Some(script.as_bytes())));
     let signer = Address::from_script(&script, Network::Regtest).unwrap();
     let detail = format!("a message of 5 bytes by {signer}: \"hello\"; rule \"all\"");
     assert_eq!(member.logged(), ("ask".to_owned(), detail));
@@ -347,13 +348,13 @@ async fn signatures_approval_requests_and_refusals_are_logged_in_full() {
     assert!(detail.starts_with(&format!("a message of 90000 bytes by {signer}: \"é\\né\\n")), "{detail}");
     assert!(detail.len() < 2_000 && detail.ends_with("\"; rule \"all\"") && !detail.contains('\n'), "{detail}");
 
-    let before = core.chain().now();
-    let facts = facts::facts(core.chain().as_ref(), core.me(), &text);
-    let mut times = before..=core.chain().now();
+    let before = cosigner.chain().now();
+    let facts = policy_input::gather(cosigner.chain().as_ref(), cosigner.me(), &text);
+    let mut times = before..=cosigner.chain().now();
     assert!(times.any(|now| facts.time_of_day == u32::try_from(now % 86_400).ok()), "{facts:?}");
     assert!(facts.tip_age_seconds.is_some());
     cluster.chain.set_downloading(true);
-    assert_eq!(facts::facts(core.chain().as_ref(), core.me(), &text).tip_age_seconds, None);
+    assert_eq!(policy_input::gather(cosigner.chain().as_ref(), cosigner.me(), &text).tip_age_seconds, None);
     cluster.chain.set_downloading(false);
 
     // A signature in a scriptSig changes the txid.
@@ -370,7 +371,7 @@ async fn signatures_approval_requests_and_refusals_are_logged_in_full() {
     assert_eq!(rest, "its scripts fail");
     let signers: Vec<&str> = signers.strip_prefix("1 signature by ").unwrap().split(", ").collect();
     let members: Vec<String> = share_state.members().iter().map(peer_name).collect();
-    assert!(signers.len() == 2 && signers.contains(&peer_name(&core.me()).as_str()), "{signers:?}");
+    assert!(signers.len() == 2 && signers.contains(&peer_name(&cosigner.me()).as_str()), "{signers:?}");
     assert!(signers.iter().all(|signer| members.iter().any(|member| member == signer)), "{signers:?}");
     // For taproot, other members log only what the coordinator claims. This member is the coordinator, so it knows
     // first-hand.
@@ -389,7 +390,7 @@ async fn partial_signature_waits_until_its_only_log_entry_is_durable() {
         guard.sync().unwrap();
         // Any later sync to disk also makes this decision durable.
         member.decide(&checked).await.unwrap();
-        allowed.commit(&member.core.signer()).await.unwrap();
+        allowed.commit(&member.cosigner.signer()).await.unwrap();
         guard.synced_count() == guard.count()
     };
     assert!(!waits_for_the_disk(member.decide(&checked).await.unwrap()).await);
@@ -402,10 +403,10 @@ async fn signing_one_payment_repeatedly_cannot_fill_the_audit_log() {
     let member = Member::new().await;
     member.follow(&Policy { test_acceptance: false, ..strict(vec![rule("all", None, Action::Sign)]) }).await;
     let [signed, other] = [(); 2].map(|()| member.checked(&spend(member.coin()), &[], None));
-    member.decide(&signed).await.unwrap().commit(&member.core.signer()).await.unwrap();
+    member.decide(&signed).await.unwrap().commit(&member.cosigner.signer()).await.unwrap();
     let guard = member.share_state.enforcer();
-    let asking = Requester {
-        coordinator: member.core.me(),
+    let requester = Requester {
+        coordinator: member.cosigner.me(),
         session: None,
         agreed: Vec::new(),
         approval_seconds: 60,
@@ -413,8 +414,8 @@ async fn signing_one_payment_repeatedly_cannot_fill_the_audit_log() {
     };
     let entries_to_the_end = async |checked: &Checked, allowed: Permit| {
         let before = guard.head().entries;
-        allowed.commit(&member.core.signer()).await.unwrap();
-        authorize::signed(member.core.transport(), &member.share_state, &asking, allowed.audit(), checked, &[]);
+        allowed.commit(&member.cosigner.signer()).await.unwrap();
+        authorize::signed(member.cosigner.transport(), &member.share_state, &requester, allowed.audit(), checked, &[]);
         guard.head().entries - before
     };
     assert_eq!(entries_to_the_end(&signed, member.decide(&signed).await.unwrap()).await, 2);
@@ -468,7 +469,7 @@ async fn strict_policy_signs_multisig_scripts_and_beside_signed_foreign_inputs()
 #[keyless_sim::test]
 async fn change_is_watched_before_release_and_refused_if_over_quota() {
     let member = Member::new().await;
-    let Member { core, share_state, .. } = &member;
+    let Member { cosigner, share_state, .. } = &member;
     member.follow(&strict(vec![rule("all", None, Action::Sign)])).await;
     let end = |chain: ChainId| {
         share_state.leases().high_water_marks().iter().find(|(of, _)| *of == chain).map_or(0, |(_, end)| *end)
@@ -482,17 +483,17 @@ async fn change_is_watched_before_release_and_refused_if_over_quota() {
     let release = async |checked: &Checked| {
         let allowed = member.decide(checked).await.unwrap();
         authorize::sync(share_state).unwrap();
-        allowed.commit(&core.signer()).await
+        allowed.commit(&cosigner.signer()).await
     };
     let beyond = end(CHANGE.chain) + 5;
     let checked = ask(beyond);
-    assert_eq!(checked.reach, [(CHANGE.chain, beyond + 1)]);
+    assert_eq!(checked.unleased_change, [(CHANGE.chain, beyond + 1)]);
     assert_eq!(release(&checked).await, Ok(()));
     assert_eq!(end(CHANGE.chain), beyond + 1);
 
     // Use up the coordinator's quota for raising address high-water marks.
     let unused = ChainId::new(AddressType::Legacy, Branch::Change);
-    share_state.leases().raise_marks(core.me(), &[(unused, end(unused) + MAX_REPORTED)]).unwrap();
+    share_state.leases().raise_marks(cosigner.me(), &[(unused, end(unused) + MAX_REPORTED)]).unwrap();
     let refusal = Err(Refusal::UnusedAddresses(MAX_REPORTED));
     assert_eq!(release(&ask(beyond + 3)).await, refusal);
     assert_eq!(end(CHANGE.chain), beyond + 1);

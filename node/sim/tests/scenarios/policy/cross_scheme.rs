@@ -74,15 +74,15 @@ async fn a_coordinator_refuses_every_crossing_script_before_it_asks_anybody_and_
     let cluster = cluster().await;
     refuse_on(&cluster, &[0]).await;
     let asked = count(&cluster, |_, message| matches!(message, Message::Sign(_) | Message::AskNonces { .. }));
-    let (core, state) = (cluster.nodes[0].manager.core().unwrap(), share_state(&cluster, 0));
+    let (cosigner, state) = (cluster.nodes[0].manager.cosigner().unwrap(), share_state(&cluster, 0));
     for kind in [Bech32, Bech32m] {
         let public = PublicKey::new(state.keys().derive(key(kind, 0)).unwrap().public_key);
         for case in scripts(public, kind != Bech32m) {
             let subject = spend(&cluster, kind, |_| vec![case.clone()], |_| {});
             let error = sign(&cluster, &subject).await.unwrap_err();
             assert!(matches!(&error, QuorumError::OwnRefusal(why) if *why == refusal(0)), "{case:?}: {error:?}");
-            let checked = Checked::new(core.chain().as_ref(), &state, state.member(), &subject, None).unwrap();
-            assert_eq!(authorize::dry_run(core.signer(), &state, core.me(), &checked).await, Err(refusal(0)));
+            let checked = Checked::new(cosigner.chain().as_ref(), &state, state.member(), &subject, None).unwrap();
+            assert_eq!(authorize::dry_run(cosigner.signer(), &state, cosigner.me(), &checked).await, Err(refusal(0)));
         }
     }
     // The crossing input is in the second session of the request.
@@ -133,9 +133,9 @@ async fn generated_keys_still_sign_by_their_own_schemes_and_an_imported_key_by_b
 async fn no_operator_is_asked_to_approve_a_delegated_crossing_request() {
     let cluster = cluster().await;
     refuse_on(&cluster, &[1, 2]).await;
-    let (core, state) = (cluster.nodes[0].manager.core().unwrap(), share_state(&cluster, 0));
+    let (cosigner, state) = (cluster.nodes[0].manager.cosigner().unwrap(), share_state(&cluster, 0));
     let terms = Terms { delegation: Delegation::ToOthers, approval_seconds: 5, ..Terms::default() };
-    coordinator::sign(core.signing(), &state, &crossing(&cluster, Bech32m), terms).await.unwrap_err();
+    coordinator::sign(cosigner.signing(), &state, &crossing(&cluster, Bech32m), terms).await.unwrap_err();
     for index in [1, 2] {
         assert_eq!(cluster.nodes[index].wallet("w").pending_approvals().unwrap(), []);
         let log = share_state(&cluster, index).enforcer().entries(10, 0).unwrap();
@@ -147,18 +147,18 @@ async fn no_operator_is_asked_to_approve_a_delegated_crossing_request() {
 #[keyless_sim::test]
 async fn no_share_is_released_if_the_field_was_set_after_the_decision() {
     let cluster = cluster().await;
-    let (core, state) = (cluster.nodes[0].manager.core().unwrap(), share_state(&cluster, 0));
+    let (cosigner, state) = (cluster.nodes[0].manager.cosigner().unwrap(), share_state(&cluster, 0));
     let checked =
-        Checked::new(core.chain().as_ref(), &state, state.member(), &crossing(&cluster, Bech32m), None).unwrap();
+        Checked::new(cosigner.chain().as_ref(), &state, state.member(), &crossing(&cluster, Bech32m), None).unwrap();
     let asking = Requester {
-        coordinator: core.me(),
+        coordinator: cosigner.me(),
         session: None,
         agreed: Vec::new(),
         approval_seconds: 60,
         provenance: Default::default(),
     };
-    let allowed = gate::decide(&core.signer(), &state, &asking, &checked).await.unwrap();
+    let allowed = gate::decide(&cosigner.signer(), &state, &asking, &checked).await.unwrap();
     refuse_on(&cluster, &[0]).await;
-    assert_eq!(allowed.commit(&core.signer()).await, Err(refusal(0)));
+    assert_eq!(allowed.commit(&cosigner.signer()).await, Err(refusal(0)));
     cluster.shutdown().await;
 }

@@ -89,7 +89,7 @@ async fn only_descriptors_that_the_quorum_can_sign_for_are_registered() {
     let ecdsa = own_key(&office, "wpkh(").await;
     let schnorr = own_key(&office, "tr(").await;
     let outside = outside_key();
-    let engine = office.0.nodes[0].manager.core().unwrap().chain().scripts();
+    let engine = office.0.nodes[0].manager.cosigner().unwrap().chain().scripts();
     let register = async |text: &str, cross_scheme: bool| {
         let text = format!("{text}#{}", miniscript::descriptor::checksum::desc_checksum(text).unwrap());
         assert!(engine.inspect(&text).is_ok(), "Core reads {text}");

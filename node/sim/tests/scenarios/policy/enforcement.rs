@@ -9,7 +9,7 @@ use keyless_cosigner::env::Chain;
 use keyless_cosigner::error::Absence;
 use keyless_p2p::cosigners::memory::Fate;
 use keyless_rpc::wallet::backend::{SendNote, WalletHandle, Wallets};
-use keyless_signer::error::state::{GuardError, StateError};
+use keyless_signer::error::state::{EnforcerError, StateError};
 use keyless_signer::policy::enforcer::PolicyEnforcer;
 use keyless_signer::wire::refusal::Refusal;
 use keyless_sim::cluster::{Cluster, fund, send};
@@ -306,16 +306,16 @@ fn audit_entry_beyond_the_head_fails_verification() {
 fn corrupt_policy_state_is_reported_with_a_specific_error() {
     let entry = entry(audit::Kind::Policy, "set");
     let (first, second) = (audit::key(0), audit::key(1));
-    let damaged: [(Family, &[u8], &[u8], GuardError); 9] = [
-        (Family::Claims, b"policy", &[0xff], GuardError::Policy),
-        (Family::Claims, b"spend/1", &[0], GuardError::Book),
-        (Family::Claims, b"approval/1", &[0], GuardError::Approval),
-        (Family::Claims, b"fence/3/own", &[0xff], GuardError::Fence),
-        (Family::Claims, b"audit-head", &[0xff], GuardError::Audit(AuditError::Missing(0))),
-        (Family::Audit, &second, &[], GuardError::Audit(AuditError::Missing(1))),
-        (Family::Audit, &second, &[1; 40], GuardError::Audit(AuditError::Unreadable(1))),
-        (Family::Audit, &second, b"first", GuardError::Audit(AuditError::Changed(1))),
-        (Family::Audit, &first, &[], GuardError::Audit(AuditError::Missing(0))),
+    let damaged: [(Family, &[u8], &[u8], EnforcerError); 9] = [
+        (Family::Claims, b"policy", &[0xff], EnforcerError::Policy),
+        (Family::Claims, b"spend/1", &[0], EnforcerError::Book),
+        (Family::Claims, b"approval/1", &[0], EnforcerError::Question),
+        (Family::Claims, b"fence/3/own", &[0xff], EnforcerError::Counter),
+        (Family::Claims, b"audit-head", &[0xff], EnforcerError::Audit(AuditError::Missing(0))),
+        (Family::Audit, &second, &[], EnforcerError::Audit(AuditError::Missing(1))),
+        (Family::Audit, &second, &[1; 40], EnforcerError::Audit(AuditError::Unreadable(1))),
+        (Family::Audit, &second, b"first", EnforcerError::Audit(AuditError::Changed(1))),
+        (Family::Audit, &first, &[], EnforcerError::Audit(AuditError::Missing(0))),
     ];
     for (family, key, value, error) in damaged {
         let dir = tempfile::tempdir().unwrap();
@@ -337,9 +337,9 @@ fn corrupt_policy_state_is_reported_with_a_specific_error() {
         match opened {
             Ok(guard) => {
                 assert_eq!(key, first, "{error:?}");
-                assert_eq!(guard.verify().unwrap().1.map_err(GuardError::Audit), Err(error));
+                assert_eq!(guard.verify().unwrap().1.map_err(EnforcerError::Audit), Err(error));
             }
-            Err(StateError::Guard(_, found)) => assert_eq!(found, error),
+            Err(StateError::Enforcer(_, found)) => assert_eq!(found, error),
             Err(other) => panic!("{other}"),
         }
     }

@@ -47,7 +47,7 @@ async fn unfreeze(nodes: &[Node]) {
 /// Which members are frozen, after time for every relay and for a full comparison of facts.
 async fn frozen(cluster: &Cluster) -> Vec<bool> {
     sleep(12 * MAINTENANCE_INTERVAL).await;
-    let share_states = cluster.nodes.iter().filter_map(|node| node.manager.core()?.state_by_name("w"));
+    let share_states = cluster.nodes.iter().filter_map(|node| node.manager.cosigner()?.state_by_name("w"));
     share_states.map(|share_state| share_state.check_not_frozen() == Err(Refusal::Frozen)).collect()
 }
 
@@ -131,8 +131,8 @@ async fn absent_member_hears_of_a_freeze_that_its_author_has_removed() {
     let mut cluster = Cluster::with_wallet(3).await;
     let absent = crash(&mut cluster, 2).await;
     assert_eq!(freeze(&cluster, 0).await.len(), 1);
-    let core = cluster.nodes[0].manager.core().unwrap();
-    replication::publish(core.publishing(), &share_state(&cluster, 0), Topic::WARNING, FreezeRecord::SUBJECT, None)
+    let cosigner = cluster.nodes[0].manager.cosigner().unwrap();
+    replication::publish(cosigner.publishing(), &share_state(&cluster, 0), Topic::WARNING, FreezeRecord::SUBJECT, None)
         .unwrap();
     until("the removal has arrived", || records(&cluster, 1).iter().any(|fact| fact.value.is_none())).await;
     cluster.hub.detach(&peer(&cluster, 0));

@@ -61,7 +61,7 @@ async fn a_long_absence_is_remembered_across_a_restart_and_holds_up_the_schedule
     sleep(10 * MAINTENANCE_INTERVAL).await;
     stopped(&mut cluster, 0, true, |_| {}).await;
     let node = &cluster.nodes[0];
-    node.manager.core().unwrap().change_membership(|config| config.refresh_interval = Some(7 * DAY));
+    node.manager.cosigner().unwrap().change_membership(|config| config.refresh_interval = Some(7 * DAY));
     sleep(2 * MAINTENANCE_INTERVAL).await;
     assert!(shown(node, WarningKind::MemberAbsent).await.is_empty());
 

@@ -3,7 +3,7 @@
 use bitcoin::{OutPoint, ScriptBuf, TxOut};
 use keyless_cosigner::env::Chain;
 use keyless_cosigner::wire::InputKey;
-use keyless_signer::validate::facts::facts;
+use keyless_signer::validate::policy_input::gather;
 use tss_wallet::MemberId;
 use tss_wallet::wallet::keychain::{AddressType, Branch, ChainId, KeyId};
 
@@ -27,7 +27,7 @@ fn redirected(member: &Member, coins: &[OutPoint], outputs: &[&TxOut], sighash: 
     let psbt = spending(coins, outputs.iter().copied().cloned().collect());
     let key = key(AddressType::Bech32, 0);
     let inputs = Vec::from_iter((0..coins.len() as u32).map(|input| InputKey { input, key, sighash }));
-    facts(&member.chain, MemberId([1; 32]), &member.check(&psbt, &inputs, &[]).unwrap()).redirected
+    gather(&member.chain, MemberId([1; 32]), &member.check(&psbt, &inputs, &[]).unwrap()).redirected
 }
 
 #[test]

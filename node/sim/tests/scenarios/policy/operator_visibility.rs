@@ -112,8 +112,8 @@ async fn suspended_member_cannot_block_signing_by_suspending_all_others() {
 #[keyless_sim::test]
 async fn member_left_out_of_refresh_shows_no_share_and_does_not_count_as_ready() {
     let cluster = Cluster::with_wallet(3).await;
-    let core = cluster.nodes[2].manager.core().unwrap();
-    core.set_membership(MembershipConfig { repairs_itself: false, ..core.membership() });
+    let cosigner = cluster.nodes[2].manager.cosigner().unwrap();
+    cosigner.set_membership(MembershipConfig { repairs_itself: false, ..cosigner.membership() });
     let [second, sleeper] = [1, 2].map(|index| cluster.nodes[index].options.identity.peer_id());
     cluster.hub.detach(&sleeper);
     let wallet = cluster.nodes[0].wallet("w");

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 /// The error enums.
 const REASONS: [&str; 14] = [
     "Refusal",
-    "GuardError",
+    "EnforcerError",
     "OpenError",
     "WireError",
     "AuditError",
@@ -28,7 +28,7 @@ const TESTED_CRATES: [&str; 4] = ["node/cosigner", "node/wallet", "node/sim", "t
 /// Variants that no test can trigger.
 const CANNOT_FIRE: [&str; 1] = [
     // Only fields of fixed types are encoded.
-    "GuardError::Encode",
+    "EnforcerError::Encode",
 ];
 
 /// Reads the Rust files below these directories of the repository. The paths are relative to its root.

@@ -14,7 +14,7 @@ use bitcoin::{
 use keyless_cosigner::wire::{Blob, InputKey, OutputKey, Subject};
 use keyless_signer::validate::request::Findings;
 use keyless_signer::validate::request::{
-    ImportedKeySet, LEASE_WINDOW, MAX_HASHED_BYTES, MAX_ITEMS, MAX_TEXT_BYTES, Own, check,
+    ImportedKeySet, LEASE_WINDOW, MAX_HASHED_BYTES, MAX_ITEMS, MAX_TEXT_BYTES, WalletView, check,
 };
 use keyless_signer::wire::idempotency::MAX_KEY_BYTES;
 use keyless_signer::wire::refusal::Refusal;
@@ -83,8 +83,8 @@ impl Member {
         check(self.own(), &subject, None)
     }
 
-    pub fn own(&self) -> Own<'_> {
-        Own {
+    pub fn own(&self) -> WalletView<'_> {
+        WalletView {
             coordinator: None,
             wallet: WalletId([1; 32]),
             keys: &self.keys,
@@ -539,7 +539,7 @@ fn with_a_fallback_the_signer_derives_the_tweak_and_only_outputs_with_the_leaf_a
     let SignMethod::TweakedSchnorr { merkle_root } = checked.items[0].method else { panic!("not the key path") };
     let (output_key, _) = own.internal_key().tap_tweak(secp256k1::SECP256K1, merkle_root);
     assert_eq!(ScriptBuf::new_p2tr_tweaked(output_key), own.script);
-    assert_eq!((checked.change, checked.crossing, checked.has_timelock), (COIN - FEE, None, false));
+    assert_eq!((checked.change, checked.cross_scheme_input, checked.has_timelock), (COIN - FEE, None, false));
     for kind in AddressType::ALL {
         assert_eq!(with_change(&plain, kind).unwrap_err(), Refusal::NotChange(0), "{kind}");
     }

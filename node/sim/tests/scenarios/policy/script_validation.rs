@@ -189,7 +189,11 @@ fn every_key_signs_the_right_hash_in_every_script() {
             let checked = case.check(&member, key).unwrap();
             let message = case.sighash(&case.psbt(checked.inputs[0]));
             assert_eq!(checked.items, [AnyKeyItem { key, method: case.method, message }], "{case:?}");
-            assert_eq!([checked.slots.is_some(), checked.own == checked.inputs], [case.is_single_key; 2], "{case:?}");
+            assert_eq!(
+                [checked.slots.is_some(), checked.own_coins == checked.inputs],
+                [case.is_single_key; 2],
+                "{case:?}"
+            );
         }
     }
 }
@@ -334,7 +338,10 @@ fn an_imported_key_signs_a_message_for_the_address_of_each_encoding() {
     };
     let [long, short] = [false, true].map(|compressed| {
         let checked = signed(imported(None), compressed).unwrap();
-        assert_eq!(checked.signer, Some(ScriptBuf::new_p2pkh(&PublicKey { compressed, ..public(1) }.pubkey_hash())));
+        assert_eq!(
+            checked.signing_address,
+            Some(ScriptBuf::new_p2pkh(&PublicKey { compressed, ..public(1) }.pubkey_hash()))
+        );
         assert_eq!(checked.items[0].message, bitcoin::sign_message::signed_msg_hash("a text").to_byte_array());
         checked.request
     });
@@ -382,5 +389,5 @@ fn a_proof_states_its_coins_and_a_key_that_signs_by_the_other_scheme() {
     let inputs =
         [0, 1].map(|input| ScriptInput { input, key: KeyRef::Generated(id), path: SpendPath::Ecdsa, sighash: 1 });
     let checked = check(member.own(), &request(&psbt, &inputs, &[]), None).unwrap();
-    assert_eq!((checked.crossing, checked.proof.map(|proof| proof.amount)), (Some(0), Some(COIN)));
+    assert_eq!((checked.cross_scheme_input, checked.proof.map(|proof| proof.amount)), (Some(0), Some(COIN)));
 }

@@ -92,17 +92,17 @@ async fn member_without_replicated_facts_gets_and_sends_suspensions() {
 #[keyless_sim::test]
 async fn member_withdraws_a_published_warning_that_is_not_its_state() {
     let cluster = Cluster::with_wallet(3).await;
-    let core = cluster.nodes[0].manager.core().unwrap();
-    let share_state = core.state_by_name("w").unwrap();
-    let list = SuspensionList { entries: 0, members: [(core.me(), "before its disk was lost".to_owned())].into() };
+    let cosigner = cluster.nodes[0].manager.cosigner().unwrap();
+    let share_state = cosigner.state_by_name("w").unwrap();
+    let list = SuspensionList { entries: 0, members: [(cosigner.me(), "before its disk was lost".to_owned())].into() };
     let list = postcard::to_allocvec(&list).unwrap();
     // The other report is malformed, and shows nothing.
     for (subject, value) in [(DiskFailure::SUBJECT, vec![0xff]), (SuspensionList::SUBJECT, list)] {
-        replication::publish(core.publishing(), &share_state, Topic::WARNING, subject, Some(value)).unwrap();
+        replication::publish(cosigner.publishing(), &share_state, Topic::WARNING, subject, Some(value)).unwrap();
     }
-    assert_eq!(reports::<SuspensionList>(share_state.facts())[&core.me()].members.len(), 1);
-    let other = cluster.nodes[1].manager.core().unwrap().state_by_name("w").unwrap();
-    let published = || reports::<SuspensionList>(other.facts()).remove(&core.me());
+    assert_eq!(reports::<SuspensionList>(share_state.facts())[&cosigner.me()].members.len(), 1);
+    let other = cluster.nodes[1].manager.cosigner().unwrap().state_by_name("w").unwrap();
+    let published = || reports::<SuspensionList>(other.facts()).remove(&cosigner.me());
     wait_for("an empty list replaces it", async || published().is_some_and(|list| list.members.is_empty())).await;
     drop((share_state, other));
     assert_eq!(shown(&cluster.nodes[1], WarningKind::DiskUnwritable).await, []);
@@ -165,7 +165,7 @@ pub struct FailedDisk(Arc<WalletDb>);
 
 impl FailedDisk {
     pub fn of(node: &Node) -> Self {
-        let db = Arc::clone(node.manager.core().unwrap().state_by_name("w").unwrap().db());
+        let db = Arc::clone(node.manager.cosigner().unwrap().state_by_name("w").unwrap().db());
         db.write(Batch::new().delete(Family::Claims, "nothing"), Sync::No).unwrap();
         std::fs::rename(db.path(), db.path().with_extension("away")).unwrap();
         db.flush().unwrap_err();
@@ -214,7 +214,7 @@ async fn failed_disks_are_shown_everywhere_and_recover_by_themselves() {
 #[keyless_sim::test]
 async fn ban_that_the_disk_did_not_take_is_stored_after_the_recovery() {
     let cluster = Cluster::with_wallet(3).await;
-    let share_state = cluster.nodes[0].manager.core().unwrap().state_by_name("w").unwrap();
+    let share_state = cluster.nodes[0].manager.cosigner().unwrap().state_by_name("w").unwrap();
     let other = share_state.others().next().unwrap();
     let disk = FailedDisk::of(&cluster.nodes[0]);
     share_state.ban(share_state.index_of(&other).unwrap(), "a failed check".to_owned(), 0).unwrap_err();
@@ -226,8 +226,8 @@ async fn ban_that_the_disk_did_not_take_is_stored_after_the_recovery() {
 
 /// Announces a loosening on the first member, and returns the versions that the second then shows.
 async fn announce(cluster: &Cluster, loosening: Option<Loosening>) -> Vec<u64> {
-    let core = cluster.nodes[0].manager.core().unwrap();
-    publish_loosening(core.publishing(), &share_state(cluster, 0), loosening.as_ref()).unwrap();
+    let cosigner = cluster.nodes[0].manager.cosigner().unwrap();
+    publish_loosening(cosigner.publishing(), &share_state(cluster, 0), loosening.as_ref()).unwrap();
     sleep(2 * MAINTENANCE_INTERVAL).await;
     recent_loosenings(&share_state(cluster, 1), cluster.chain.now()).iter().map(|(_, shown)| shown.version).collect()
 }

@@ -59,7 +59,7 @@ pub fn answers(node: &Node) -> Vec<String> {
 /// Waits until the nodes hold the same facts and have given the same answers for a while. Returns the answers.
 pub async fn settle(nodes: &[&Node]) -> Vec<String> {
     let state =
-        |node: &Node| (node.manager.core().unwrap().state_by_name("w").unwrap().facts().digest(), answers(node));
+        |node: &Node| (node.manager.cosigner().unwrap().state_by_name("w").unwrap().facts().digest(), answers(node));
     let (deadline, mut earlier) = (Instant::now() + SETTLE_TIMEOUT, None);
     loop {
         sleep(Duration::from_secs(4)).await;

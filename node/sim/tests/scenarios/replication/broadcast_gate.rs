@@ -139,7 +139,7 @@ impl Scene {
 
     /// Has the first member send a transaction past its own gate, as an earlier release does.
     fn relay(&self, tx: &Transaction) {
-        let cosigner = self.cluster.nodes[0].manager.core().unwrap();
+        let cosigner = self.cluster.nodes[0].manager.cosigner().unwrap();
         gossip::announce(cosigner.peers(), &cosigner.state_by_name("w").unwrap(), tx);
     }
 

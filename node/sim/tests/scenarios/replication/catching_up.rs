@@ -100,7 +100,7 @@ async fn one_member_that_claims_a_longer_chain_takes_no_other_out_of_service() {
     let (office, _) = office().await;
     office.deposit(&[500_000_000]).await;
     a_while().await;
-    office.0.nodes[2].manager.core().unwrap().carrier().set_height(u32::MAX);
+    office.0.nodes[2].manager.cosigner().unwrap().carrier().set_height(u32::MAX);
     a_while().await;
     assert!(can_sign(&office, 0).await);
     office.call(0, "sendtoaddress", json!([supplier(), 1])).await;

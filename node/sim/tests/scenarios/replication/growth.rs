@@ -80,7 +80,7 @@ async fn ended_locks_are_compacted_also_on_a_member_that_missed_their_end() {
     a_while().await;
     for (member, node) in office.0.nodes.iter().enumerate() {
         assert_eq!(office.call(member, "listlockunspent", json!([])).await, listed(&coins[..2]));
-        let share = node.manager.core().unwrap().state_by_name("w").unwrap();
+        let share = node.manager.cosigner().unwrap().state_by_name("w").unwrap();
         assert_eq!(share.facts().with_prefix(Topic::COIN_LOCK, &[]).unwrap().len(), 2);
     }
     office.0.shutdown().await;
@@ -134,7 +134,7 @@ async fn compaction_changes_no_lock_whatever_the_history_and_the_absences() {
             assert_eq!(office.call(member, "listlockunspent", json!([])).await, expected, "round {round}: {member}");
         }
     }
-    let share = office.0.nodes[0].manager.core().unwrap().state_by_name("w").unwrap();
+    let share = office.0.nodes[0].manager.cosigner().unwrap().state_by_name("w").unwrap();
     assert!(!share.facts().versions(Topic::COMPACTION, &[]).unwrap().is_empty());
     drop(share);
     office.0.shutdown().await;
@@ -157,7 +157,7 @@ async fn a_member_alone_warns_before_its_addresses_run_out() {
 async fn a_member_hears_that_it_nears_the_others_limit_on_unpaid_addresses() {
     let office = Office(Cluster::with_wallet(2).await);
     assert_eq!(warning(&office, 0).await, None);
-    let [asker, granter] = [0, 1].map(|member| office.0.nodes[member].manager.core().unwrap());
+    let [asker, granter] = [0, 1].map(|member| office.0.nodes[member].manager.cosigner().unwrap());
     let range = LeaseRange { chain: ChainId::new(AddressType::Bech32, Branch::External), first: 100, count: 128_000 };
     granter.state_by_name("w").unwrap().leases().grant(asker.me(), &[range], Instant::now()).unwrap();
     tokio::time::sleep(std::time::Duration::from_secs(4)).await;

@@ -64,7 +64,7 @@ impl Attacker {
     }
 
     fn push(&self, cluster: &Cluster, to: usize, facts: Vec<Fact>) {
-        let to = cluster.nodes[to].manager.core().unwrap().me();
+        let to = cluster.nodes[to].manager.cosigner().unwrap().me();
         self.member.send(to, &self.member.header(), &Message::Replicate(Request::Push(facts)));
     }
 
@@ -80,7 +80,7 @@ impl Attacker {
             }
             1 => {
                 let fact = self.label(script.as_bytes(), "forged");
-                vec![self.sign(Fact { author: cluster.nodes[0].manager.core().unwrap().me(), ..fact })]
+                vec![self.sign(Fact { author: cluster.nodes[0].manager.cosigner().unwrap().me(), ..fact })]
             }
             2 => {
                 let noise = |random: &mut StdRng, length| (0..length).map(|_| random.r#gen()).collect::<Vec<u8>>();
@@ -169,8 +169,8 @@ async fn no_fact_makes_an_address_the_wallets_own_or_its_change() {
 #[keyless_sim::test]
 async fn one_member_cannot_introduce_an_author_or_speak_for_another() {
     let (cluster, mut attacker) = under_attack().await;
-    let (victim, wallet) = (cluster.nodes[0].manager.core().unwrap().me(), attacker.member.share_state.wallet());
-    let (invented, other) = (SigningIdentity::from_seed(&[7; 32]), cluster.nodes[1].manager.core().unwrap().me());
+    let (victim, wallet) = (cluster.nodes[0].manager.cosigner().unwrap().me(), attacker.member.share_state.wallet());
+    let (invented, other) = (SigningIdentity::from_seed(&[7; 32]), cluster.nodes[1].manager.cosigner().unwrap().me());
     let voucher = attacker.fact(Topic::FORMER_MEMBER, invented.member_id().as_bytes(), Some(&()));
     attacker.push(&cluster, 0, vec![voucher]);
     let before = settle_all(&cluster).await;

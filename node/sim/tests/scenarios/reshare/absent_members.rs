@@ -158,8 +158,8 @@ async fn scheduled_refresh_waits_for_an_offline_member_and_logs_it() {
     cluster.hub.detach(&away);
     let schedule = |refresh_interval| {
         for node in &cluster.nodes[..2] {
-            let core = node.manager.core().unwrap();
-            core.set_membership(MembershipConfig { refresh_interval, ..core.membership() });
+            let cosigner = node.manager.cosigner().unwrap();
+            cosigner.set_membership(MembershipConfig { refresh_interval, ..cosigner.membership() });
         }
     };
     schedule(Some(Duration::from_secs(4)));

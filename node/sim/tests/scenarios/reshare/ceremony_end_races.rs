@@ -45,12 +45,12 @@ async fn proposal_for_the_previous_epoch_is_refused_right_after_a_ceremony() {
     });
     let others = one.asker.cluster.nodes[1].wallet("w");
     let refresh = tokio::spawn(async move { others.refresh_shares().await });
-    let core = one.asker.core();
-    wait_for("it deals", async || core.sessions().iter().any(|row| row.kind.is_ceremony())).await;
+    let cosigner = one.asker.cosigner();
+    wait_for("it deals", async || cosigner.sessions().iter().any(|row| row.kind.is_ceremony())).await;
     let without = Proposal { dealers: vec![victim, me], absent: vec![third], epoch: Epoch(9), ..one.refresh() };
     let (mut asked, mut after) = (Vec::new(), 0);
     while after < 5 {
-        after += usize::from(core.state_by_name("w").unwrap().epoch() == Epoch(1));
+        after += usize::from(cosigner.state_by_name("w").unwrap().epoch() == Epoch(1));
         assert!(!refresh.is_finished() || asked.len() < 500, "the refresh failed");
         asked.push(one.asker.raw.header());
         one.asker.raw.send(victim, &asked[asked.len() - 1], &Message::Reshare(Box::new(without.clone())));
@@ -70,11 +70,11 @@ async fn encryption_waits_for_the_ceremony_and_seals_the_new_share() {
     let cluster = Cluster::funded(3).await;
     let (wallet, sealed) = (cluster.nodes[0].wallet("w"), cluster.nodes[1].wallet("w"));
     let refresh = tokio::spawn(async move { wallet.refresh_shares().await });
-    let core = cluster.nodes[1].manager.core().unwrap();
-    wait_for("it deals", async || core.sessions().iter().any(|row| row.kind.is_ceremony())).await;
-    assert_eq!(core.state_by_name("w").unwrap().epoch(), Epoch(0));
+    let cosigner = cluster.nodes[1].manager.cosigner().unwrap();
+    wait_for("it deals", async || cosigner.sessions().iter().any(|row| row.kind.is_ceremony())).await;
+    assert_eq!(cosigner.state_by_name("w").unwrap().epoch(), Epoch(0));
     sealed.encrypt("words").await.unwrap();
-    assert_eq!(core.state_by_name("w").unwrap().epoch(), Epoch(1));
+    assert_eq!(cosigner.state_by_name("w").unwrap().epoch(), Epoch(1));
     refresh.await.unwrap().unwrap();
     sealed.unlock("words", 600).await.unwrap();
     send(&sealed, SOME).await.unwrap();
@@ -90,14 +90,14 @@ async fn locking_during_a_refresh_does_not_abort_it() {
     sealed.encrypt("words").await.unwrap();
     sealed.unlock("words", 600).await.unwrap();
     let refresh = tokio::spawn(async move { wallet.refresh_shares().await });
-    let core = cluster.nodes[1].manager.core().unwrap();
+    let cosigner = cluster.nodes[1].manager.cosigner().unwrap();
     let deals = |row: &SessionInfo| matches!(row.state, SessionStep::Other(step) if step.starts_with("dealing"));
-    wait_for("it deals", async || core.sessions().iter().any(deals)).await;
+    wait_for("it deals", async || cosigner.sessions().iter().any(deals)).await;
     sealed.lock().await.unwrap();
-    assert_eq!(core.state_by_name("w").unwrap().epoch(), Epoch(0));
+    assert_eq!(cosigner.state_by_name("w").unwrap().epoch(), Epoch(0));
     assert!(refresh.await.unwrap().unwrap().absent.is_empty());
-    wait_for("it has the new share", async || core.state_by_name("w").unwrap().epoch() == Epoch(1)).await;
-    assert!(core.state_by_name("w").unwrap().is_locked(), "and it is locked");
+    wait_for("it has the new share", async || cosigner.state_by_name("w").unwrap().epoch() == Epoch(1)).await;
+    assert!(cosigner.state_by_name("w").unwrap().is_locked(), "and it is locked");
     sealed.unlock("words", 600).await.unwrap();
     send(&sealed, SOME).await.unwrap();
     drop(sealed);
@@ -108,7 +108,7 @@ async fn locking_during_a_refresh_does_not_abort_it() {
 #[keyless_sim::test]
 async fn old_share_is_dropped_from_memory_after_a_refresh() {
     let cluster = Cluster::with_wallet(3).await;
-    let held = |node: &Node| node.manager.core().unwrap().state_by_name("w").unwrap();
+    let held = |node: &Node| node.manager.cosigner().unwrap().state_by_name("w").unwrap();
     let before = Vec::from_iter(cluster.nodes.iter().map(|node| held(node).secret().memory_probe()));
     assert!(before.iter().all(|is_in_memory| is_in_memory()));
     cluster.nodes[0].wallet("w").refresh_shares().await.unwrap();
@@ -152,11 +152,11 @@ async fn active_share_without_completion_marker_is_recovered_and_logged_once() {
 #[keyless_sim::test]
 async fn offline_member_rejoins_after_all_other_members_were_replaced() {
     let cluster = three_of(FakeChain::new(), 5).await;
-    let all: BTreeSet<MemberId> = cluster.nodes.iter().map(|node| node.manager.core().unwrap().me()).collect();
+    let all: BTreeSet<MemberId> = cluster.nodes.iter().map(|node| node.manager.cosigner().unwrap().me()).collect();
     for node in &cluster.nodes {
-        let core = node.manager.core().unwrap();
-        let cosigners = all.iter().copied().filter(|other| *other != core.me()).collect();
-        core.set_membership(MembershipConfig { cosigners, ..core.membership() });
+        let cosigner = node.manager.cosigner().unwrap();
+        let cosigners = all.iter().copied().filter(|other| *other != cosigner.me()).collect();
+        cosigner.set_membership(MembershipConfig { cosigners, ..cosigner.membership() });
     }
     let members = |chosen: [usize; 3]| chosen.map(|index| name(&cluster, index));
     fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;
@@ -194,7 +194,7 @@ async fn share_is_not_erased_until_the_others_commit_the_new_epoch() {
     // command.
     let asked = async || leaves.manager.delete_share("w", false).await.is_ok() || leaves.manager.list().is_empty();
     wait_for("it leaves", asked).await;
-    assert!(leaves.manager.core().unwrap().state_by_name("w").is_none());
+    assert!(leaves.manager.cosigner().unwrap().state_by_name("w").is_none());
     wait_for("two go on", async || send(&cluster.nodes[0].wallet("w"), SOME).await.is_ok()).await;
     cluster.shutdown().await;
 }
@@ -206,20 +206,23 @@ async fn forged_epoch_does_not_block_a_scheduled_refresh() {
     let (liar, _) = crate::reshare::forged_epochs::liar(&mut cluster, true).await;
     let done = cluster.nodes[0].wallet("w").refresh_shares().await.unwrap();
     assert_eq!(done.absent, [peer_name(&MemberId(liar.0))]);
-    let cores: Vec<_> = cluster.nodes.iter().map(|node| node.manager.core().unwrap().clone()).collect();
-    let heard = async || cores.iter().all(|core| core.state_by_name("w").unwrap().later().later_epoch().is_some());
+    let cosigners: Vec<_> = cluster.nodes.iter().map(|node| node.manager.cosigner().unwrap().clone()).collect();
+    let heard =
+        async || cosigners.iter().all(|cosigner| cosigner.state_by_name("w").unwrap().later().later_epoch().is_some());
     wait_for("both have heard of it", heard).await;
     let schedule = |refresh_interval| {
-        cores.iter().for_each(|core| core.set_membership(MembershipConfig { refresh_interval, ..core.membership() }));
+        cosigners.iter().for_each(|cosigner| {
+            cosigner.set_membership(MembershipConfig { refresh_interval, ..cosigner.membership() })
+        });
     };
     schedule(Some(Duration::from_secs(4)));
     let chain = &cluster.chain;
     wait_for("both are in a new epoch", async || {
         chain.mine(&bitcoin::ScriptBuf::new_op_return([]));
-        cores.iter().all(|core| core.state_by_name("w").unwrap().epoch() > Epoch(1))
+        cosigners.iter().all(|cosigner| cosigner.state_by_name("w").unwrap().epoch() > Epoch(1))
     })
     .await;
     schedule(None);
-    drop(cores);
+    drop(cosigners);
     cluster.shutdown().await;
 }

@@ -71,8 +71,9 @@ fn slow_down_ceremonies(cluster: &Cluster) {
 }
 
 /// Returns the times at which the first and the last member entered the next epoch.
-async fn watch(cores: &[Arc<Cosigner>]) -> (Instant, Instant) {
-    let epochs = || cores.iter().map(|core| core.state_by_name("w").unwrap().epoch()).collect::<Vec<Epoch>>();
+async fn watch(cosigners: &[Arc<Cosigner>]) -> (Instant, Instant) {
+    let epochs =
+        || cosigners.iter().map(|cosigner| cosigner.state_by_name("w").unwrap().epoch()).collect::<Vec<Epoch>>();
     let before = epochs();
     let mut first = None;
     loop {
@@ -97,7 +98,8 @@ async fn payments_continue_during_a_reshare_except_for_the_epoch_switch() {
     payer.synced().await.unwrap();
     pay(&payer, &cluster.chain, |count| count == 5).await;
     let usual = longest(&pay(&payer, &cluster.chain, |count| count == 30).await);
-    let cores: Vec<Arc<Cosigner>> = cluster.nodes.iter().map(|node| Arc::clone(node.manager.core().unwrap())).collect();
+    let cosigners: Vec<Arc<Cosigner>> =
+        cluster.nodes.iter().map(|node| Arc::clone(node.manager.cosigner().unwrap())).collect();
     let members: Vec<String> =
         cluster.nodes.iter().map(|node| peer_name(&MemberId(node.options.identity.public_key()))).collect();
     slow_down_ceremonies(&cluster);
@@ -110,7 +112,7 @@ async fn payments_continue_during_a_reshare_except_for_the_epoch_switch() {
             let (payer, chain, over) = (Arc::clone(&payer), Arc::clone(&cluster.chain), Arc::clone(&over));
             tokio::spawn(async move { pay(&payer, &chain, |_| over.load(Ordering::Relaxed)).await })
         };
-        let watched = cores.clone();
+        let watched = cosigners.clone();
         let switch = tokio::spawn(async move { watch(&watched).await });
         let wallet = cluster.nodes[coordinator].wallet("w");
         let done = match threshold {

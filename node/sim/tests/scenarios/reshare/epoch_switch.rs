@@ -80,7 +80,7 @@ pub async fn epochs(cluster: &Cluster) -> Vec<u64> {
 }
 
 fn share_states(cluster: &Cluster) -> impl Iterator<Item = Option<Arc<EpochState>>> {
-    cluster.nodes.iter().map(|node| node.manager.core().unwrap().state_by_name("w"))
+    cluster.nodes.iter().map(|node| node.manager.cosigner().unwrap().state_by_name("w"))
 }
 
 /// The public keys of the latest epoch that any node is in.
@@ -99,7 +99,7 @@ fn epochs_held(cluster: &Cluster) -> Vec<Option<Epoch>> {
 fn members(cluster: &Cluster) -> Result<Vec<usize>, Duration> {
     let (latest, mut members, mut took_no_part) = (latest(cluster), Vec::new(), false);
     for (index, node) in cluster.nodes.iter().enumerate() {
-        let share_state = node.manager.core().unwrap().state_by_name("w");
+        let share_state = node.manager.cosigner().unwrap().state_by_name("w");
         match latest.roster.index_of(&MemberId(node.options.identity.public_key())) {
             Some(party) if !latest.absent.contains(&party) => {
                 let has_share =
@@ -168,9 +168,9 @@ async fn earlier(cluster: &Cluster, case: &Case) -> Vec<RecordedFrame> {
 /// outcome, and that exchange is lost, delayed or answered with a lie.
 async fn abort_and_await_outcome_query(cluster: &Cluster, caught: &Mutex<Caught>) {
     for node in &cluster.nodes {
-        let core = node.manager.core().unwrap();
-        core.sessions().iter().filter(|row| row.kind.is_ceremony()).for_each(|row| {
-            core.abort_session(&row.id);
+        let cosigner = node.manager.cosigner().unwrap();
+        cosigner.sessions().iter().filter(|row| row.kind.is_ceremony()).for_each(|row| {
+            cosigner.abort_session(&row.id);
         });
     }
     let deadline = Instant::now() + OUTCOME_QUERY_TIMEOUT;
@@ -231,7 +231,7 @@ async fn play(cluster: &mut Cluster, case: &Case, random: &mut StdRng) -> Outcom
     };
     if let Change::Repair(lost) = case.change {
         let manager = &cluster.nodes[lost].manager;
-        let is_back = || manager.core().unwrap().state_by_name("w").is_some();
+        let is_back = || manager.cosigner().unwrap().state_by_name("w").is_some();
         wait_for(case, "its share is back, or can be repaired", TIMEOUT, async || {
             is_back() || manager.repair_share("w", None).await.is_ok()
         })
@@ -296,7 +296,10 @@ async fn two_of_three_sign(cluster: &Cluster, case: &Case, random: &mut StdRng) 
     cluster.hub.attach(&peer);
     let online = async || {
         cluster.nodes.iter().all(|node| {
-            node.manager.core().unwrap().is_member_online(&MemberId(cluster.nodes[away].options.identity.public_key()))
+            node.manager
+                .cosigner()
+                .unwrap()
+                .is_member_online(&MemberId(cluster.nodes[away].options.identity.public_key()))
                 || node.options.identity.peer_id() == peer
         })
     };
@@ -331,10 +334,10 @@ async fn lane(cases: Vec<(FaultKind, usize)>, seed: u64) -> Duration {
     let mut random = StdRng::seed_from_u64(seed);
     let mut cluster = three_of_four(FakeChain::new()).await;
     for node in &cluster.nodes {
-        let core = node.manager.core().unwrap();
-        core.set_membership(MembershipConfig {
+        let cosigner = node.manager.cosigner().unwrap();
+        cosigner.set_membership(MembershipConfig {
             cosigners: node.options.cosigners.iter().copied().collect(),
-            ..core.membership()
+            ..cosigner.membership()
         });
     }
     fund(&cluster.chain, &cluster.nodes[0].wallet("w")).await;

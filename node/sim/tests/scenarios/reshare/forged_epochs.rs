@@ -142,7 +142,7 @@ pub async fn forge_with_an_outsider(cluster: &mut Cluster, victim: &EpochState) 
 }
 
 fn share_state(cluster: &Cluster, index: usize) -> Arc<EpochState> {
-    cluster.nodes[index].manager.core().unwrap().state_by_name("w").unwrap()
+    cluster.nodes[index].manager.cosigner().unwrap().state_by_name("w").unwrap()
 }
 
 #[keyless_sim::test]
@@ -229,7 +229,7 @@ async fn member_that_omits_a_wallet_from_its_status_delays_nothing() {
         _ => None,
     });
     let started = Instant::now();
-    address_lease::exchange_status(cluster.nodes[0].manager.core().unwrap().gossip(), me).await;
+    address_lease::exchange_status(cluster.nodes[0].manager.cosigner().unwrap().gossip(), me).await;
     let took = started.elapsed();
     until("it is asked", || asked.load(Ordering::Relaxed) > 0).await;
     assert!(took < Duration::from_millis(900), "{took:?}");
@@ -255,7 +255,10 @@ async fn forged_wallet_with_the_same_name_does_not_block_a_repair() {
     });
     let repaired = lost.manager.repair_share("w", None).await.unwrap();
     assert_eq!(repaired.epoch, 1);
-    assert_eq!(lost.manager.core().unwrap().state_by_name("w").unwrap().wallet(), share_state(&cluster, 0).wallet());
+    assert_eq!(
+        lost.manager.cosigner().unwrap().state_by_name("w").unwrap().wallet(),
+        share_state(&cluster, 0).wallet()
+    );
     cluster.nodes.push(lost);
     cluster.shutdown().await;
 }

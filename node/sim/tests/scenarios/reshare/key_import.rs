@@ -64,7 +64,7 @@ fn request(keys: &[u16]) -> (Vec<PrivateKeyToDeal>, Vec<ImportRecord>) {
 pub async fn import(cluster: &Cluster, index: usize, keys: &[u16]) -> Result<(), QuorumError> {
     let (keys, records) = request(keys);
     key_import::import(
-        cluster.nodes[index].manager.core().unwrap().resharing(),
+        cluster.nodes[index].manager.cosigner().unwrap().resharing(),
         &share_state(cluster, index),
         keys,
         records,
@@ -74,7 +74,8 @@ pub async fn import(cluster: &Cluster, index: usize, keys: &[u16]) -> Result<(),
 
 /// Whether a node is unlocked and has a share of exactly these keys, with their records in this order.
 fn holds(cluster: &Cluster, index: usize, keys: &[u16]) -> bool {
-    let share = cluster.nodes[index].manager.core().unwrap().state_by_name("w").and_then(|state| state.stolen_share());
+    let share =
+        cluster.nodes[index].manager.cosigner().unwrap().state_by_name("w").and_then(|state| state.stolen_share());
     share.is_some_and(|share| {
         let imported = share.imported();
         imported.keys().len() == keys.len()
@@ -126,7 +127,7 @@ async fn members_get_time_to_check_large_descriptors() {
     });
     let desc = with_checksum(format!("tr({},{}:pk({}))", public_key(2), "n".repeat(40_000), public_key(1)));
     let large = DescriptorRecord { desc, ..DescriptorRecord::decode(&record(1)).unwrap() }.encode().unwrap();
-    let resharing = cluster.nodes[0].manager.core().unwrap().resharing();
+    let resharing = cluster.nodes[0].manager.cosigner().unwrap().resharing();
     key_import::import(resharing, &share_state(&cluster, 0), vec![secret(1)], vec![large]).await.unwrap();
     assert_eq!(epochs(&cluster).await, [1, 1, 1]);
     cluster.shutdown().await;
@@ -155,7 +156,7 @@ async fn embedded_cosigners_import_many_keys_with_the_option_alone() {
         let (keys, records) = request(&keys);
         key_import::import(embedded.own().resharing(), &first, keys, records).await.unwrap();
     }
-    for cosigner in embedded.cores() {
+    for cosigner in embedded.cosigners() {
         assert_eq!(cosigner.state(&first.wallet()).unwrap().imported().keys().len(), 701);
     }
     embedded.stop().await;
@@ -240,8 +241,8 @@ async fn a_new_member_and_a_restored_backup_have_the_imported_keys() {
 async fn outside_regtest_an_import_needs_the_option_everywhere_and_every_other_operator() {
     let cluster = Cluster::with_wallet_over(FakeChain::on(Network::Signet), 3, |_| {}).await;
     let allow = |index: usize| {
-        let core = cluster.nodes[index].manager.core().unwrap();
-        core.set_membership(MembershipConfig { allows_key_import: true, ..core.membership() });
+        let cosigner = cluster.nodes[index].manager.cosigner().unwrap();
+        cosigner.set_membership(MembershipConfig { allows_key_import: true, ..cosigner.membership() });
     };
     let error = import(&cluster, 0, &[1]).await.unwrap_err();
     assert!(matches!(error, QuorumError::KeyImportDisabled) && error.to_string().contains("-allowkeyimport"));
@@ -326,8 +327,8 @@ pub async fn spend_imported_coins(cluster: &Cluster, index: usize) {
         ScriptInput { input: 1, key, path: SpendPath::TaprootKey, sighash: 0 },
     ];
     let subject = Subject::Scripts { psbt: Blob(psbt.serialize()), inputs, change: Vec::new(), first: 0, count: 2 };
-    let (core, state) = (cluster.nodes[index].manager.core().unwrap(), share_state(cluster, index));
-    let signatures = coordinator::sign(core.signing(), &state, &subject, Terms::default()).await.unwrap();
+    let (cosigner, state) = (cluster.nodes[index].manager.cosigner().unwrap(), share_state(cluster, index));
+    let signatures = coordinator::sign(cosigner.signing(), &state, &subject, Terms::default()).await.unwrap();
     let [Signature::Ecdsa { signature, .. }, Signature::Schnorr(schnorr)] = &signatures[..] else {
         panic!("{signatures:?}")
     };

@@ -62,7 +62,7 @@ async fn members_leaving_concurrently_do_not_re_add_each_other() {
     let (one, other) = (leave(3), leave(4));
     one.await.unwrap();
     other.await.unwrap();
-    let members = |index: usize| cluster.nodes[index].manager.core().unwrap().state_by_name("w").unwrap();
+    let members = |index: usize| cluster.nodes[index].manager.cosigner().unwrap().state_by_name("w").unwrap();
     let left = [3, 4].map(|index| MemberId(cluster.nodes[index].options.identity.public_key()));
     wait_for("three are left", async || {
         (0..3).all(|index| members(index).members().len() == 3 && members(index).epoch() == members(0).epoch())
@@ -115,7 +115,7 @@ async fn share_awaiting_its_certificate_does_not_count_as_lost() {
     assert_eq!(cluster.nodes[0].wallet("w").reshare(2, &next).await.unwrap().epoch, 1);
     let (_, warnings) = cluster.nodes[0].manager.delete_share("w", true).await.unwrap();
     assert!(!warnings.concat().contains("only a backup can restore it"), "{warnings:?}");
-    assert!(cluster.nodes[3].manager.core().unwrap().is_joining("w"));
+    assert!(cluster.nodes[3].manager.cosigner().unwrap().is_joining("w"));
     cluster.shutdown().await;
 }
 
@@ -153,7 +153,7 @@ async fn replaced_member_of_2_of_2_is_not_warned_that_its_share_is_needed() {
     });
     let next = [0, 3].map(|index| name(&cluster, index));
     wait_for("the place is handed on", async || first.reshare(2, &next).await.is_ok()).await;
-    let is_out = async || leaver.manager.core().unwrap().state_by_name("w").unwrap().is_out();
+    let is_out = async || leaver.manager.cosigner().unwrap().state_by_name("w").unwrap().is_out();
     wait_for("it knows that the others go on", is_out).await;
     let (_, warnings) = leaver.manager.delete_share("w", true).await.unwrap();
     assert_eq!(warnings, [""; 0]);
@@ -169,9 +169,9 @@ async fn node_starts_after_removal_from_a_quorum_whose_wallet_was_unloaded() {
     left.manager.unload("w", None).await.unwrap();
     let three: Vec<String> = (0..3).map(|index| name(&cluster, index)).collect();
     cluster.nodes[0].wallet("w").reshare(2, &three).await.unwrap();
-    let core = Arc::clone(left.manager.core().unwrap());
-    wait_for("its share is erased", async || core.state_by_name("w").is_none()).await;
-    drop(core);
+    let cosigner = Arc::clone(left.manager.cosigner().unwrap());
+    wait_for("its share is erased", async || cosigner.state_by_name("w").is_none()).await;
+    drop(cosigner);
     let left = started_with(left, "w", &cluster.chain, Some(&cluster.hub)).await;
     assert!(left.manager.list().is_empty());
     assert_eq!(log.count("Skipping -wallet w: this node has left its quorum"), 1);

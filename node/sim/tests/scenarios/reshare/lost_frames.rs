@@ -139,8 +139,9 @@ async fn helper_disconnect_after_the_share_arrives_causes_no_second_repair() {
         let manager = Arc::clone(&node.manager);
         tokio::spawn(async move { manager.repair_share("w", None).await })
     };
-    let core = Arc::clone(node.manager.core().unwrap());
-    let has_share = || core.state_by_name("w").is_some() && core.sessions().iter().all(|row| !row.kind.is_ceremony());
+    let cosigner = Arc::clone(node.manager.cosigner().unwrap());
+    let has_share =
+        || cosigner.state_by_name("w").is_some() && cosigner.sessions().iter().all(|row| !row.kind.is_ceremony());
     until("the share has come", has_share).await;
     let helper = *helpers.lock().unwrap().first().unwrap();
     assert!(!repair.is_finished(), "the member still waits for the helper's report");

@@ -39,11 +39,11 @@ pub async fn three_of(chain: FakeChain, count: usize) -> Cluster {
     let mut cluster = Cluster::with_wallet_and_spares(chain, 3, count - 3, |_| {}).await;
     // A member may leave, and then has no wallet to load at its next start.
     cluster.nodes.iter_mut().for_each(|node| node.options.load.clear());
-    let members: Vec<MemberId> = (0..3).map(|index| cluster.nodes[index].manager.core().unwrap().me()).collect();
+    let members: Vec<MemberId> = (0..3).map(|index| cluster.nodes[index].manager.cosigner().unwrap().me()).collect();
     for node in &cluster.nodes[1..3] {
-        let core = node.manager.core().unwrap();
-        let cosigners = members.iter().copied().filter(|other| *other != core.me()).collect();
-        core.set_membership(MembershipConfig { cosigners, ..core.membership() });
+        let cosigner = node.manager.cosigner().unwrap();
+        let cosigners = members.iter().copied().filter(|other| *other != cosigner.me()).collect();
+        cosigner.set_membership(MembershipConfig { cosigners, ..cosigner.membership() });
     }
     cluster
 }
@@ -54,14 +54,14 @@ pub fn is_of_round(round: u8, from: &PeerId, to: &PeerId, bytes: &[u8]) -> bool 
 }
 
 fn epoch(node: &Node) -> Option<Epoch> {
-    node.manager.core().unwrap().state_by_name("w").map(|share_state| share_state.epoch())
+    node.manager.cosigner().unwrap().state_by_name("w").map(|share_state| share_state.epoch())
 }
 
 /// Aborts the ceremony that the node is taking part in.
 pub fn abort_running_ceremony(node: &Node) {
-    let core = node.manager.core().unwrap();
-    let ceremony = core.sessions().into_iter().find(|row| row.kind.is_ceremony()).unwrap();
-    assert!(core.abort_session(&ceremony.id));
+    let cosigner = node.manager.cosigner().unwrap();
+    let ceremony = cosigner.sessions().into_iter().find(|row| row.kind.is_ceremony()).unwrap();
+    assert!(cosigner.abort_session(&ceremony.id));
 }
 
 /// Returns the outcome of a closed wallet's last audit entry, and whether the wallet still holds a share.
@@ -99,7 +99,7 @@ async fn members_that_miss_end_of_reshare_join_or_leave_later_and_audit_it() {
     cluster.hub.attach(&leaves);
     let left = &cluster.nodes[2];
     until("it has left", || epoch(left).is_none() && left.manager.list().is_empty()).await;
-    let me = left.manager.core().unwrap().me();
+    let me = left.manager.cosigner().unwrap().me();
     assert_eq!(closed_wallet_state(&left.options.wallets_dir.join("w"), me).await, ("left".to_owned(), false));
     cluster.shutdown().await;
 }

@@ -39,10 +39,10 @@ use crate::support::scripted_member::ScriptedMember;
 /// Configures the given nodes as each other's co-signers.
 pub fn configure_cosigners(cluster: &Cluster, members: &[usize]) {
     for index in members {
-        let core = cluster.nodes[*index].manager.core().unwrap();
+        let cosigner = cluster.nodes[*index].manager.cosigner().unwrap();
         let others = members.iter().filter(|other| *other != index);
-        let cosigners = others.map(|other| cluster.nodes[*other].manager.core().unwrap().me()).collect();
-        core.set_membership(MembershipConfig { cosigners, ..core.membership() });
+        let cosigners = others.map(|other| cluster.nodes[*other].manager.cosigner().unwrap().me()).collect();
+        cosigner.set_membership(MembershipConfig { cosigners, ..cosigner.membership() });
     }
 }
 
@@ -130,11 +130,11 @@ async fn retried_reshare_skips_epoch_that_new_member_already_certified() {
     abort_running_ceremony(&cluster.nodes[0]);
     reshare.await.unwrap().unwrap_err();
     cluster.hub.set_rule(rule(false));
-    let core = Arc::clone(cluster.nodes[3].manager.core().unwrap());
-    wait_for("its ceremony is over", async || core.sessions().iter().all(|row| !row.kind.is_ceremony())).await;
+    let cosigner = Arc::clone(cluster.nodes[3].manager.cosigner().unwrap());
+    wait_for("its ceremony is over", async || cosigner.sessions().iter().all(|row| !row.kind.is_ceremony())).await;
     assert_eq!(again.reshare(2, &next).await.unwrap().epoch, 2);
     wait_for("it has the wallet", async || cluster.nodes[3].manager.list() == ["w"]).await;
-    drop((again, core));
+    drop((again, cosigner));
     cluster.shutdown().await;
 }
 
@@ -187,7 +187,7 @@ async fn new_member_refuses_reshare_that_conflicts_with_its_pending_epoch() {
         let proposal = Proposal {
             version: PROTOCOL_VERSION,
             kind: ReshareKind::Reshare,
-            facts,
+            invitation: facts,
             made_by: SessionId([0; 32]),
             keys: Blob(postcard::to_allocvec(&*old).unwrap()),
             epoch: Epoch(epoch),
@@ -285,18 +285,18 @@ async fn rejoining_member_killed_before_load_loads_wallet_on_next_restart_only()
     copy(&cluster.nodes[2].options.wallets_dir.join("w"), killed.path());
     assert!(cluster.nodes[2].manager.list().is_empty());
     restart_last(&mut cluster, |dir| replace(dir, killed.path())).await;
-    assert!(cluster.nodes[2].manager.core().unwrap().state_by_name("w").is_some(), "its share waits for nobody");
+    assert!(cluster.nodes[2].manager.cosigner().unwrap().state_by_name("w").is_some(), "its share waits for nobody");
     wait_for("it has the wallet", async || cluster.nodes[2].manager.list() == ["w"]).await;
     assert_eq!(cluster.chain.startup(), ["w"]);
     send(&cluster.nodes[2].wallet("w"), Amount::ONE_BTC).await.unwrap();
 
     // A wallet that the operator has unloaded stays unloaded.
     restart_last(&mut cluster, |_| {}).await;
-    let core = Arc::clone(cluster.nodes[2].manager.core().unwrap());
-    assert!(core.state_by_name("w").is_some());
+    let cosigner = Arc::clone(cluster.nodes[2].manager.cosigner().unwrap());
+    assert!(cosigner.state_by_name("w").is_some());
     wait_for("it is refreshed", async || wallet.refresh_shares().await.is_ok()).await;
     assert!(cluster.nodes[2].manager.list().is_empty());
-    drop((wallet, core));
+    drop((wallet, cosigner));
     cluster.shutdown().await;
 }
 
@@ -318,12 +318,12 @@ async fn node_refuses_concurrent_reshares_of_two_wallets_with_same_name() {
         Some((_, Message::Protocol(_))) if (*from, *to) == (dealer, newcomer) => Fate::Drop,
         _ => Fate::Deliver,
     });
-    let (first, core) = (reshare([0, 1, 4]), Arc::clone(cluster.nodes[4].manager.core().unwrap()));
-    wait_for("it takes part", async || core.sessions().iter().any(|row| row.kind.is_ceremony())).await;
+    let (first, cosigner) = (reshare([0, 1, 4]), Arc::clone(cluster.nodes[4].manager.cosigner().unwrap()));
+    wait_for("it takes part", async || cosigner.sessions().iter().any(|row| row.kind.is_ceremony())).await;
     let error = reshare([2, 3, 4]).await.unwrap().unwrap_err();
     assert_cause!(error, Refusal::NameTaken(name) if name == "w");
     cluster.hub.clear_rule();
     first.await.unwrap().unwrap();
-    drop(core);
+    drop(cosigner);
     cluster.shutdown().await;
 }

@@ -74,10 +74,10 @@ async fn answer(cluster: &Cluster, index: usize, no: Option<&str>) -> String {
 }
 
 fn configure(cluster: &Cluster, index: usize, change: impl FnOnce(&mut MembershipConfig)) {
-    let core = cluster.nodes[index].manager.core().unwrap();
-    let mut policy = core.membership();
+    let cosigner = cluster.nodes[index].manager.cosigner().unwrap();
+    let mut policy = cosigner.membership();
     change(&mut policy);
-    core.set_membership(policy);
+    cosigner.set_membership(policy);
 }
 
 #[keyless_sim::test]
@@ -102,9 +102,10 @@ async fn refusing_member_is_left_out_if_allowed_and_otherwise_reported() {
 
     // The first two nodes' co-signer lists apply to the whole node, and do not count as approval for this wallet.
     let next: Vec<String> = [0, 1, 3].into_iter().map(|index| name(&cluster, index)).collect();
-    let core = |index: usize| cluster.nodes[index].manager.core().unwrap();
+    let cosigner = |index: usize| cluster.nodes[index].manager.cosigner().unwrap();
     for index in [0, 1] {
-        let cosigners = [0, 1, 3].into_iter().filter(|other| *other != index).map(|other| core(other).me()).collect();
+        let cosigners =
+            [0, 1, 3].into_iter().filter(|other| *other != index).map(|other| cosigner(other).me()).collect();
         configure(&cluster, index, |policy| policy.cosigners = cosigners);
     }
     let started = Instant::now();

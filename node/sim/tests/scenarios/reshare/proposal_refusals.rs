@@ -13,7 +13,7 @@ use keyless_cosigner::wire::{
 };
 use keyless_cosigner::{MembershipConfig, QuorumError};
 use keyless_rpc::wallet::backend::{CreateWallet, PendingApproval, QuorumSpec, Wallets};
-use keyless_signer::policy::approvals::MAX_OPEN_PER_ASKER;
+use keyless_signer::policy::questions::MAX_OPEN_PER_ASKER;
 use keyless_signer::wire::refusal::{Refusal, peer_name};
 use keyless_sim::assert_cause;
 use keyless_sim::chain::FakeChain;
@@ -70,8 +70,8 @@ impl Proposer {
         let third = identities[1].member_id();
         identities.push(asker.raw.identity.clone());
         // Disable automatic repair, so that the state being refused does not change during the test.
-        let core = asker.core();
-        core.set_membership(MembershipConfig { repairs_itself: false, ..core.membership() });
+        let cosigner = asker.cosigner();
+        cosigner.set_membership(MembershipConfig { repairs_itself: false, ..cosigner.membership() });
         Self { asker, identities, third }
     }
 
@@ -109,7 +109,7 @@ impl Proposer {
         let keys = PublicKeys { wallet: WalletId([9; 32]), roster, ..self.keys() };
         let keys = certified(keys, &[self.identities[1].clone(), self.identities[2].clone(), stranger]);
         let mut proposal = Proposal { kind: ReshareKind::Reshare, keys: of(&keys), ..self.joining() };
-        proposal.facts.name = name.to_owned();
+        proposal.invitation.name = name.to_owned();
         proposal
     }
 
@@ -117,7 +117,7 @@ impl Proposer {
     fn replace_third_member(&self, seed: u8) -> Proposal {
         let mut proposal = Proposal { kind: ReshareKind::Reshare, ..self.refresh() };
         let another = SigningIdentity::from_seed(&[seed; 32]).member_id();
-        proposal.facts.members = vec![self.asker.victim, self.asker.raw.me, another];
+        proposal.invitation.members = vec![self.asker.victim, self.asker.raw.me, another];
         proposal
     }
 
@@ -187,7 +187,7 @@ pub fn refresh_by(raw: &ScriptedMember) -> Proposal {
     Proposal {
         version: PROTOCOL_VERSION,
         kind: ReshareKind::Refresh,
-        facts,
+        invitation: facts,
         made_by: SessionId([0; 32]),
         keys: of(keys),
         epoch: Epoch(1),
@@ -204,13 +204,13 @@ async fn invalid_proposal_gets_specific_refusal() {
     let victim = one.asker.victim;
     let facts = |change: &dyn Fn(&mut keyless_cosigner::wire::Invitation)| {
         let mut changed = base.clone();
-        change(&mut changed.facts);
+        change(&mut changed.invitation);
         changed
     };
     let epoch = |epoch| Proposal { epoch: Epoch(epoch), ..base.clone() };
     let named = |name: &str| {
         let mut changed = one.joining();
-        changed.facts.name = name.to_owned();
+        changed.invitation.name = name.to_owned();
         changed
     };
     // Two key sets with this wallet's id: one with the wrong group keys, and one with shares that the node does not
@@ -285,10 +285,10 @@ async fn refresh_cannot_lower_threshold() {
     let quorum = QuorumSpec { threshold: Some(3), ..QuorumSpec::default() };
     let request = CreateWallet { name: "w".to_owned(), quorum: Some(quorum), ..CreateWallet::default() };
     cluster.nodes[0].manager.create(request).await.unwrap();
-    let victim = cluster.nodes[0].manager.core().unwrap().me();
+    let victim = cluster.nodes[0].manager.cosigner().unwrap().me();
     let mut raw = ScriptedMember::replace(&mut cluster, 1).await;
     let (present, mut lower) = (refresh_by(&raw), refresh_by(&raw));
-    lower.facts.threshold = 2;
+    lower.invitation.threshold = 2;
     let refused = raw.ask(victim, &Message::Reshare(Box::new(lower))).await;
     assert_eq!(refused, Message::Refuse(malformed(OTHER_MEMBERS)));
     let accepted = raw.ask(victim, &Message::Reshare(Box::new(present))).await;
@@ -332,11 +332,11 @@ async fn suspension_locked_share_and_rollback_block_proposals() {
     one.accepted(base.clone()).await;
     // Simulate a rollback: another member holds a signing counter, signed by this node, that is higher than the node
     // remembers.
-    let (share_state, core) = (one.asker.share_state(), one.asker.core());
+    let (share_state, cosigner) = (one.asker.share_state(), one.asker.cosigner());
     let mark = |by: usize| counter_proving_rollback(&share_state, &one.identities[by]);
-    rollback::compare(core.transport(), &share_state, one.asker.raw.me, Some(&mark(1)));
+    rollback::compare(cosigner.transport(), &share_state, one.asker.raw.me, Some(&mark(1)));
     assert!(!share_state.is_rolled_back(), "only its own signature shuts a member");
-    rollback::compare(core.transport(), &share_state, one.asker.raw.me, Some(&mark(0)));
+    rollback::compare(cosigner.transport(), &share_state, one.asker.raw.me, Some(&mark(0)));
     assert_eq!(one.refused(base.clone()).await, Refusal::RolledBack);
     assert_eq!(one.asker.refused(|_| {}).await, Refusal::RolledBack);
     let (chain, victim) = (one.asker.key.chain, one.asker.victim);
@@ -348,7 +348,7 @@ async fn suspension_locked_share_and_rollback_block_proposals() {
     assert_eq!(outcome, Message::Outcome(Outcome::Running));
     // A rolled-back node still deals in the repair of another member's share.
     one.accepted(Proposal { kind: ReshareKind::Repair(one.third), ..base }).await;
-    drop((share_state, core, wallet));
+    drop((share_state, cosigner, wallet));
     one.asker.cluster.shutdown().await;
 }
 
@@ -500,7 +500,7 @@ async fn member_refuses_to_deal_while_its_pending_epoch_may_be_active_elsewhere(
     assert_cause!(error, QuorumError::OwnRefusal(Refusal::Unsettled(1, _)));
     // With one of the two new members in this reshare, the other cannot sign in the pending epoch.
     let mut with_one = Proposal { kind: ReshareKind::Reshare, ..next.clone() };
-    with_one.facts.members = vec![victim, me, new[0].member_id()];
+    with_one.invitation.members = vec![victim, me, new[0].member_id()];
     one.accepted(with_one).await;
     // Only the operator can know that both new members are permanently gone.
     assert!(matches!(one.refused(next.clone()).await, Refusal::Unsettled(1, _)));

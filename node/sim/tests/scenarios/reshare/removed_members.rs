@@ -19,8 +19,8 @@ const STALE: usize = 3;
 const REMOVED: usize = 4;
 
 fn skip_approvals(cluster: &Cluster, accepts_any: bool) {
-    for core in cluster.nodes.iter().map(|node| node.manager.core().unwrap()) {
-        core.set_membership(MembershipConfig { accepts_any, ..core.membership() });
+    for cosigner in cluster.nodes.iter().map(|node| node.manager.cosigner().unwrap()) {
+        cosigner.set_membership(MembershipConfig { accepts_any, ..cosigner.membership() });
     }
 }
 
@@ -34,8 +34,8 @@ async fn refresh_after_an_unfinished_removal_needs_approval() {
     cluster.nodes[0].wallet("w").reshare(2, &[0, 1].map(|index| name(&cluster, index))).await.unwrap_err();
     cluster.hub.clear_rule();
     // The member that was to leave asks no operator of its own.
-    for core in cluster.nodes[..2].iter().map(|node| node.manager.core().unwrap()) {
-        core.set_membership(MembershipConfig { accepts_any: false, ..core.membership() });
+    for cosigner in cluster.nodes[..2].iter().map(|node| node.manager.cosigner().unwrap()) {
+        cosigner.set_membership(MembershipConfig { accepts_any: false, ..cosigner.membership() });
     }
     cluster.nodes[2].wallet("w").refresh_shares().await.unwrap_err();
     for node in &cluster.nodes[..2] {

@@ -63,8 +63,8 @@ async fn refresh_keeps_addresses_and_signs_for_every_address_type() {
 
 /// Refreshes while the third of three nodes is offline, then reconnects that node.
 async fn refresh_without_third_member(cluster: &Cluster, repairs_itself: bool) {
-    let core = cluster.nodes[2].manager.core().unwrap();
-    core.set_membership(MembershipConfig { repairs_itself, ..core.membership() });
+    let cosigner = cluster.nodes[2].manager.cosigner().unwrap();
+    cosigner.set_membership(MembershipConfig { repairs_itself, ..cosigner.membership() });
     let sleeper = cluster.nodes[2].options.identity.peer_id();
     cluster.hub.detach(&sleeper);
     let done = cluster.nodes[0].wallet("w").refresh_shares().await.unwrap();
@@ -128,7 +128,7 @@ async fn member_that_missed_a_lower_threshold_and_a_departure_recovers() {
 #[keyless_sim::test]
 async fn files_that_may_hold_an_erased_share_are_scrubbed_without_a_restart() {
     let cluster = Cluster::with_wallet(3).await;
-    let share_state = cluster.nodes[0].manager.core().unwrap().state_by_name("w").unwrap();
+    let share_state = cluster.nodes[0].manager.cosigner().unwrap().state_by_name("w").unwrap();
     let mut due = Batch::new();
     due.put(Family::Share, b"scrub".as_slice(), b"".as_slice());
     share_state.db().write(&due, Sync::Yes).unwrap();
@@ -140,8 +140,8 @@ async fn files_that_may_hold_an_erased_share_are_scrubbed_without_a_restart() {
 #[keyless_sim::test]
 async fn repair_needs_approval_from_each_helper_outside_regtest() {
     let cluster = Cluster::with_wallet_over(FakeChain::on(bitcoin::Network::Signet), 3, |_| {}).await;
-    let core = cluster.nodes[2].manager.core().unwrap();
-    core.set_membership(MembershipConfig { repairs_itself: false, ..core.membership() });
+    let cosigner = cluster.nodes[2].manager.cosigner().unwrap();
+    cosigner.set_membership(MembershipConfig { repairs_itself: false, ..cosigner.membership() });
     let sleeper = cluster.nodes[2].options.identity.peer_id();
     cluster.hub.detach(&sleeper);
     // The refresh leaves the offline member without a current share, so the other operator must approve it first.
@@ -193,8 +193,11 @@ async fn removed_suspended_member_can_rejoin_once_resumed() {
 async fn shares_are_refreshed_on_schedule() {
     let cluster = Cluster::funded(3).await;
     for node in &cluster.nodes {
-        let core = node.manager.core().unwrap();
-        core.set_membership(MembershipConfig { refresh_interval: Some(Duration::from_secs(4)), ..core.membership() });
+        let cosigner = node.manager.cosigner().unwrap();
+        cosigner.set_membership(MembershipConfig {
+            refresh_interval: Some(Duration::from_secs(4)),
+            ..cosigner.membership()
+        });
     }
     for node in &cluster.nodes {
         // The fake chain's clock advances with each block.
@@ -205,8 +208,8 @@ async fn shares_are_refreshed_on_schedule() {
         .await;
     }
     for node in &cluster.nodes {
-        let core = node.manager.core().unwrap();
-        core.set_membership(MembershipConfig { refresh_interval: None, ..core.membership() });
+        let cosigner = node.manager.cosigner().unwrap();
+        cosigner.set_membership(MembershipConfig { refresh_interval: None, ..cosigner.membership() });
     }
     wait_for("it signs", async || send(&cluster.nodes[1].wallet("w"), ONE).await.is_ok()).await;
     cluster.shutdown().await;
@@ -221,8 +224,11 @@ async fn locked_share_warns_once_per_missed_refresh() {
     let cluster = Cluster::with_wallet(3).await;
     let node = &cluster.nodes[2];
     node.wallet("w").encrypt("words").await.unwrap();
-    let core = node.manager.core().unwrap();
-    core.set_membership(MembershipConfig { refresh_interval: Some(Duration::from_secs(40_000)), ..core.membership() });
+    let cosigner = node.manager.cosigner().unwrap();
+    cosigner.set_membership(MembershipConfig {
+        refresh_interval: Some(Duration::from_secs(40_000)),
+        ..cosigner.membership()
+    });
     for times in 1..=2 {
         // Each block advances the clock by ten minutes, but time counts only after the member has recorded the start of
         // its epoch.
@@ -269,9 +275,9 @@ async fn reshare_replaces_a_member_and_keeps_all_coins() {
     let cluster = Cluster::new(4).await;
     let three: BTreeSet<MemberId> = (0..3).map(|index| member(&cluster, index)).collect();
     for index in 0..3 {
-        let core = cluster.nodes[index].manager.core().unwrap();
-        let cosigners = three.iter().copied().filter(|other| *other != core.me()).collect();
-        core.set_membership(MembershipConfig { cosigners, ..core.membership() });
+        let cosigner = cluster.nodes[index].manager.cosigner().unwrap();
+        let cosigners = three.iter().copied().filter(|other| *other != cosigner.me()).collect();
+        cosigner.set_membership(MembershipConfig { cosigners, ..cosigner.membership() });
     }
     let quorum =
         QuorumSpec { members: Some((0..3).map(|index| name(&cluster, index)).collect()), ..QuorumSpec::default() };
@@ -280,9 +286,9 @@ async fn reshare_replaces_a_member_and_keeps_all_coins() {
     let wallet = cluster.nodes[0].wallet("w");
     fund(&cluster.chain, &wallet).await;
     let before = xpubs_of(&wallet).await;
-    let policy = cluster.nodes[0].manager.core().unwrap().membership();
+    let policy = cluster.nodes[0].manager.cosigner().unwrap().membership();
     let cosigners = [1, 2, 3].into_iter().map(|index| member(&cluster, index)).collect();
-    cluster.nodes[0].manager.core().unwrap().set_membership(MembershipConfig { cosigners, ..policy });
+    cluster.nodes[0].manager.cosigner().unwrap().set_membership(MembershipConfig { cosigners, ..policy });
     let next: Vec<String> = [0, 1, 3].into_iter().map(|index| name(&cluster, index)).collect();
     let done = wallet.reshare(2, &next).await.unwrap();
     assert_eq!((done.epoch, done.threshold, done.members.len()), (1, 2, 3));
@@ -320,13 +326,13 @@ async fn next_ceremony_does_not_wait_for_a_new_members_chain_scan() {
     assert_eq!(repaired.epoch, 1);
     assert!(repaired.warnings[0].contains("its wallet is not loaded yet"), "{:?}", repaired.warnings);
     cluster.nodes.push(node);
-    let core = Arc::clone(cluster.nodes[2].manager.core().unwrap());
-    assert!(core.state_by_name("w").is_some() && cluster.nodes[2].manager.list().is_empty());
+    let cosigner = Arc::clone(cluster.nodes[2].manager.cosigner().unwrap());
+    assert!(cosigner.state_by_name("w").is_some() && cluster.nodes[2].manager.list().is_empty());
     wait_for("the next start would go on with it", async || cluster.chain.startup() == ["w"]).await;
     for coordinator in [0, 1] {
         cluster.nodes[coordinator].wallet("w").refresh_shares().await.unwrap();
     }
-    assert_eq!(core.state_by_name("w").unwrap().epoch(), tss_wallet::Epoch(3));
+    assert_eq!(cosigner.state_by_name("w").unwrap().epoch(), tss_wallet::Epoch(3));
     assert!(cluster.nodes[2].manager.list().is_empty(), "the chain was held");
     cluster.chain.hold_blocks(false);
     wait_for("the wallet is back", async || cluster.nodes[2].manager.list() == ["w"]).await;
@@ -342,7 +348,7 @@ async fn repair_refuses_a_nonmember_and_replacement_by_an_existing_member() {
     let error = node.manager.repair_share("w", Some(&stranger)).await.unwrap_err();
     assert_cause!(error, Refusal::NoMember(peer) if *peer == stranger);
     // An existing member cannot take another member's place.
-    let (member, lost) = (&cluster.nodes[0].manager, peer_name(&node.manager.core().unwrap().me()));
+    let (member, lost) = (&cluster.nodes[0].manager, peer_name(&node.manager.cosigner().unwrap().me()));
     let error = member.repair_share("w", Some(&lost)).await.unwrap_err();
     assert!(relays(&error, &format!("{} is a member already", name(&cluster, 0))), "{error}");
     cluster.nodes.push(node);

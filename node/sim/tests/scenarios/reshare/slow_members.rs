@@ -110,9 +110,9 @@ async fn aborted_ceremony_skips_queued_rounds_and_frees_its_slot() {
     let task = tokio::spawn(async move { wallet.refresh_shares().await });
     // One broadcast and one direct message, from each of two members, in each of two rounds.
     until("two rounds of both", || seen.lock().unwrap().held >= 8).await;
-    let core = cluster.nodes[0].manager.core().unwrap();
-    let session = core.sessions().into_iter().find(|row| row.kind.is_ceremony()).unwrap().id;
-    assert!(core.abort_session(&session));
+    let cosigner = cluster.nodes[0].manager.cosigner().unwrap();
+    let session = cosigner.sessions().into_iter().find(|row| row.kind.is_ceremony()).unwrap().id;
+    assert!(cosigner.abort_session(&session));
     assert!(task.await.unwrap().is_err());
     until("the word that it is over", || seen.lock().unwrap().refused).await;
     cluster.hub.clear_rule();
@@ -126,7 +126,7 @@ async fn aborted_ceremony_skips_queued_rounds_and_frees_its_slot() {
         Fate::Deliver
     });
     cluster.hub.release();
-    let slow_core = cluster.nodes[2].manager.core().unwrap();
+    let slow_core = cluster.nodes[2].manager.cosigner().unwrap();
     until("its place is free", || slow_core.sessions().iter().all(|row| !row.kind.is_ceremony())).await;
     let rounds = seen.lock().unwrap().rounds.clone();
     assert!(rounds.iter().all(|round| *round < 3), "rounds {rounds:?} were computed for nothing");
@@ -160,7 +160,7 @@ async fn ceremony_waits_for_connecting_members_and_reports_disconnected_pair() {
     assert!(started.elapsed() < Duration::from_secs(8), "{:?}: {error}", started.elapsed());
 
     cluster.hub.heal(&second, &last);
-    until("the ceremony is over", || cluster.nodes.iter().all(|node| !node.manager.core().unwrap().has_pending()))
+    until("the ceremony is over", || cluster.nodes.iter().all(|node| !node.manager.cosigner().unwrap().has_pending()))
         .await;
     assert_eq!(cluster.nodes[2].wallet("w").refresh_shares().await.unwrap().epoch, 2);
     send(&cluster.nodes[1].wallet("w"), bitcoin::Amount::ONE_BTC).await.unwrap();
@@ -178,7 +178,7 @@ async fn disconnect_mid_ceremony(cluster: &Cluster, (a, b): (PeerId, PeerId), la
         Fate::Deliver
     });
     until("they deal with each other", || frames.load(Ordering::Relaxed) > 0).await;
-    let sessions = cluster.nodes[0].manager.core().unwrap().sessions();
+    let sessions = cluster.nodes[0].manager.cosigner().unwrap().sessions();
     assert!(sessions.iter().any(|row| row.kind.is_ceremony()), "the ceremony ended before the disconnection");
     cluster.hub.clear_rule();
     cluster.hub.cut(&a, &b);
@@ -214,8 +214,8 @@ async fn member_offline_too_long_is_notified_of_abort_on_reconnect() {
     let refresh = tokio::spawn(async move { wallet.refresh_shares().await });
     let first = cluster.nodes[0].options.identity.peer_id();
     disconnect_mid_ceremony(&cluster, (first, last), Duration::ZERO).await;
-    let core = Arc::clone(cluster.nodes[0].manager.core().unwrap());
-    let session = core.sessions().into_iter().find(|row| row.kind.is_ceremony()).unwrap().id;
+    let cosigner = Arc::clone(cluster.nodes[0].manager.cosigner().unwrap());
+    let session = cosigner.sessions().into_iter().find(|row| row.kind.is_ceremony()).unwrap().id;
     cluster.hub.detach(&last);
     let error = refresh.await.unwrap().unwrap_err();
     assert!(is_missing(&error, &last), "{error}");

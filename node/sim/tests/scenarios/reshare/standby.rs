@@ -37,7 +37,7 @@ async fn suspend(cluster: &Cluster, by: usize, whom: usize, reason: Option<&str>
 
 async fn is_held(cluster: &Cluster) -> bool {
     sleep(TICKS).await;
-    share_state(cluster, STANDBY).own_refusal(&member(cluster, STANDBY)) == Some(Refusal::NotCompared)
+    share_state(cluster, STANDBY).own_refusal() == Some(Refusal::NotCompared)
 }
 
 async fn assert_thief_is_refused(cluster: &Cluster) {

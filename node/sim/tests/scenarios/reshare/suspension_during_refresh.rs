@@ -44,7 +44,7 @@ async fn stalled_refresh(round: u8, state: &str) -> (Cluster, JoinHandle<Result<
 /// Suspends the compromised member without aborting any session, as if the ceremony had been busy or not yet registered
 /// when running sessions were aborted.
 fn suspend_without_aborting(cluster: &Cluster, node: usize) {
-    let thief = cluster.nodes[COMPROMISED].manager.core().unwrap().me();
+    let thief = cluster.nodes[COMPROMISED].manager.cosigner().unwrap().me();
     share_state(cluster, node).suspend(thief, Some("stolen")).unwrap();
 }
 
@@ -59,7 +59,8 @@ async fn assert_refresh_failed(cluster: Cluster, begun: JoinHandle<Result<Redeal
     assert!(reports(&error, &why), "{error}");
     let log = cluster.nodes[0].wallet("w").audit_log(100, 0).await.unwrap();
     assert!(log.iter().any(|entry| entry.outcome == "failed" && entry.detail.contains(&why.to_string())), "{log:?}");
-    let store = ShareStore::new(share_state(&cluster, 0).db().clone(), cluster.nodes[0].manager.core().unwrap().me());
+    let store =
+        ShareStore::new(share_state(&cluster, 0).db().clone(), cluster.nodes[0].manager.cosigner().unwrap().me());
     assert!(store.promised().unwrap().is_empty(), "it has signed for an epoch");
     drop(store);
     assert_eq!(epochs(&cluster).await, [0, 0, 0]);

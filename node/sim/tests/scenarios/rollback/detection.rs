@@ -40,7 +40,7 @@ pub fn replace(dir: &Path, with: &Path) {
 }
 
 pub fn share_state(cluster: &Cluster, index: usize) -> Arc<EpochState> {
-    cluster.nodes[index].manager.core().unwrap().state_by_name("w").unwrap()
+    cluster.nodes[index].manager.cosigner().unwrap().state_by_name("w").unwrap()
 }
 
 /// Builds a signing counter, signed by the member, that is higher than the member remembers. It proves to any holder
@@ -180,14 +180,14 @@ async fn restarted_member_refuses_a_coordinator_that_withholds_its_counter() {
     let third = asker.cluster.nodes[1].options.identity.peer_id();
     asker.cluster.hub.detach(&third);
     stopped(&mut asker.cluster, 0, true, |_| {}).await;
-    let (core, liar) = (asker.core(), asker.raw.me);
-    wait_for("the liar is there", async || core.is_member_online(&liar)).await;
+    let (cosigner, liar) = (asker.cosigner(), asker.raw.me);
+    wait_for("the liar is there", async || cosigner.is_member_online(&liar)).await;
     assert_eq!(asker.refused(|_| {}).await, Refusal::NotCompared);
     asker.cluster.hub.attach(&third);
     let honest = asker.share_state().others().find(|member| *member != liar).unwrap();
-    wait_for("an honest one is there", async || core.is_member_online(&honest)).await;
+    wait_for("an honest one is there", async || cosigner.is_member_online(&honest)).await;
     asker.accepted(|_| {}).await;
-    drop(core);
+    drop(cosigner);
     asker.cluster.shutdown().await;
 }
 

@@ -48,7 +48,7 @@ impl Office {
 
     fn stored_answer(&self, id: &Value) -> Option<Answer> {
         let request = <[u8; 32]>::from_hex(id.as_str().unwrap()).unwrap();
-        share_state(&self.0, OLD).enforcer().approval(&request)?.0.answer
+        share_state(&self.0, OLD).enforcer().question_with_askers(&request)?.0.answer
     }
 }
 

@@ -30,7 +30,7 @@ use crate::support::scripted_member::{is_greeting, message};
 async fn snapshot_then_set_policy(cluster: &mut Cluster, old: &Path) {
     stopped(cluster, 1, false, |dir| copy(dir, old)).await;
     cluster.nodes[1].wallet("w").set_signing_policy(strict(Vec::new())).await.unwrap();
-    let second = cluster.nodes[1].manager.core().unwrap().me();
+    let second = cluster.nodes[1].manager.cosigner().unwrap().me();
     let known = || rollback::peer_counter(&share_state(cluster, 0), &second).unwrap();
     until("the first knows", || known().is_some_and(|mark| mark.reached.count > 0)).await;
 }
@@ -69,7 +69,7 @@ async fn rollback_is_detected_if_witness_receives_later_counter_first() {
         _ => Fate::Deliver,
     });
     cluster.hub.attach(&witness);
-    let [first, second] = [0, 1].map(|node| cluster.nodes[node].manager.core().unwrap());
+    let [first, second] = [0, 1].map(|node| cluster.nodes[node].manager.cosigner().unwrap());
     until("the witness is there", || second.is_member_online(&first.me())).await;
     assert!(!share_state(&cluster, 1).is_rolled_back());
     rollback::announce(second.peers(), &share_state(&cluster, 1));
@@ -81,7 +81,7 @@ async fn rollback_is_detected_if_witness_receives_later_counter_first() {
 async fn rollback_is_detected_if_proving_counter_was_replaced_and_lost_in_transit() {
     let cluster = rolled_back_while_witness_offline().await;
     let witness = cluster.nodes[0].options.identity.peer_id();
-    let [first, second] = [0, 1].map(|node| cluster.nodes[node].manager.core().unwrap());
+    let [first, second] = [0, 1].map(|node| cluster.nodes[node].manager.cosigner().unwrap());
     let run = || rollback::peer_counter(&share_state(&cluster, 0), &second.me()).unwrap().unwrap().reached.run;
     let (forgotten, lost) = (run(), Arc::new(AtomicBool::new(false)));
     let (is_lost, maker) = (Arc::clone(&lost), second.me());
@@ -110,7 +110,7 @@ async fn rollback_is_detected_if_proving_counter_was_replaced_and_lost_in_transi
 async fn counter_proving_rollback_is_resent_before_it_is_discarded() {
     let mut cluster = rolled_back_while_witness_offline().await;
     let [witness, second] = [0, 1].map(|node| cluster.nodes[node].options.identity.peer_id());
-    let (wallet, maker) = (share_state(&cluster, 1).wallet(), cluster.nodes[1].manager.core().unwrap().me());
+    let (wallet, maker) = (share_state(&cluster, 1).wallet(), cluster.nodes[1].manager.cosigner().unwrap().me());
     let run =
         |cluster: &Cluster| rollback::peer_counter(&share_state(cluster, 0), &maker).unwrap().unwrap().reached.run;
     let (forgotten, lost) = (run(&cluster), Arc::new(AtomicBool::new(false)));
@@ -128,7 +128,7 @@ async fn counter_proving_rollback_is_resent_before_it_is_discarded() {
     cluster.hub.set_rule(rule(Some(Arc::clone(&lost))));
     cluster.hub.attach(&witness);
     until("the mark was replaced, and is lost", || {
-        rollback::announce(cluster.nodes[1].manager.core().unwrap().peers(), &share_state(&cluster, 1));
+        rollback::announce(cluster.nodes[1].manager.cosigner().unwrap().peers(), &share_state(&cluster, 1));
         run(&cluster) != forgotten && lost.load(Ordering::Relaxed)
     })
     .await;
@@ -148,7 +148,8 @@ async fn old_counter_is_not_returned_to_member_in_later_epoch() {
     stopped(&mut cluster, 1, false, |_| {}).await;
     wait_for("it is refreshed", async || cluster.nodes[1].wallet("w").refresh_shares().await.is_ok()).await;
     cluster.nodes[1].wallet("w").set_signing_policy(strict(Vec::new())).await.unwrap();
-    let (witness, maker) = (cluster.nodes[0].options.identity.peer_id(), cluster.nodes[1].manager.core().unwrap().me());
+    let (witness, maker) =
+        (cluster.nodes[0].options.identity.peer_id(), cluster.nodes[1].manager.cosigner().unwrap().me());
     let is_later = |mark: counter::SignedCounter| mark.reached.epoch.0 > 0;
     until("the first knows", || {
         rollback::peer_counter(&share_state(&cluster, 0), &maker).unwrap().is_some_and(is_later)
@@ -205,7 +206,7 @@ async fn rolled_back_policy_off_regtest_takes_effect_only_with_own_operators_app
 async fn share_does_not_open_with_unreadable_row() {
     let cluster = Cluster::with_wallet(3).await;
     let (node, held) = (&cluster.nodes[0], share_state(&cluster, 0));
-    let (seal_key, me) = (node.options.files.seal_key(), node.manager.core().unwrap().me());
+    let (seal_key, me) = (node.options.files.seal_key(), node.manager.cosigner().unwrap().me());
     let open = || EpochState::open("w", held.dir(), Arc::clone(held.db()), &seal_key, me).map(drop);
     let rows = [("mark/", "a lease"), ("held/", "a lease"), ("suspended/", "a suspension"), ("hearsay/", "payments")];
     for (key, what) in rows {
@@ -226,7 +227,7 @@ async fn unsolicited_counter_does_not_pass_startup_rollback_check() {
     snapshot_then_set_policy(&mut cluster, tempfile::tempdir().unwrap().path()).await;
     [0, 2].iter().for_each(|node| cluster.hub.detach(&cluster.nodes[*node].options.identity.peer_id()));
     stopped(&mut cluster, 1, false, |_| {}).await;
-    let [first, second] = [0, 1].map(|node| cluster.nodes[node].manager.core().unwrap());
+    let [first, second] = [0, 1].map(|node| cluster.nodes[node].manager.cosigner().unwrap());
     let (mark, held) =
         (rollback::peer_counter(&share_state(&cluster, 0), &second.me()).unwrap().unwrap(), share_state(&cluster, 1));
     let is_confirmed = async || rollback::check_compared(second.transport(), &held).await.is_ok();

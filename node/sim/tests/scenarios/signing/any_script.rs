@@ -50,9 +50,9 @@ pub fn spend(
 
 /// Has the first member coordinate, and verifies that there is one signature for each item, in order.
 pub async fn sign(cluster: &Cluster, subject: &Subject) -> Result<Vec<Signature>, QuorumError> {
-    let (core, state) = (cluster.nodes[0].manager.core().unwrap(), share_state(cluster, 0));
-    let signatures = coordinator::sign(core.signing(), &state, subject, Terms::default()).await?;
-    let checked = Checked::new(core.chain().as_ref(), &state, state.member(), subject, None).unwrap();
+    let (cosigner, state) = (cluster.nodes[0].manager.cosigner().unwrap(), share_state(cluster, 0));
+    let signatures = coordinator::sign(cosigner.signing(), &state, subject, Terms::default()).await?;
+    let checked = Checked::new(cosigner.chain().as_ref(), &state, state.member(), subject, None).unwrap();
     verify(&state.stolen_share().unwrap(), &checked.items, &signatures).unwrap();
     Ok(signatures)
 }
@@ -77,7 +77,7 @@ async fn only_members_that_know_scripts_are_asked_and_the_others_are_named() {
         let error = sign(&cluster, &subject).await.unwrap_err();
         let QuorumError::NotEnough { missing, .. } = &error else { panic!("{error:?}") };
         for node in &cluster.nodes[1..] {
-            let member = node.manager.core().unwrap().me();
+            let member = node.manager.cosigner().unwrap().me();
             assert!(missing.0.contains(&Missing { member, why: Absence::MustUpgrade(13) }), "{error:?}");
         }
         links::set_outdated(peers[1], false);

@@ -89,7 +89,7 @@ async fn assert_pays_in_time(cluster: Cluster, asked: &AtomicUsize) {
     }
     assert!(asked.load(Ordering::Relaxed) > 0, "nobody asked the liar");
     for node in &cluster.nodes {
-        let share_state = node.manager.core().unwrap().state_by_name("w").unwrap();
+        let share_state = node.manager.cosigner().unwrap().state_by_name("w").unwrap();
         assert_eq!((share_state.bans().len(), accusations(&share_state).unwrap().len()), (0, 0), "nobody is to blame");
     }
     drop(wallet);
@@ -290,8 +290,9 @@ impl WithholdingScenario {
 
     async fn reconnect_honest_member(&self) {
         self.cluster.hub.attach(&self.honest);
-        let (core, honest) = (self.cluster.nodes[0].manager.core().unwrap(), public_key_of(&self.honest).unwrap());
-        until("the other member is back", || core.is_member_online(&MemberId(honest))).await;
+        let (cosigner, honest) =
+            (self.cluster.nodes[0].manager.cosigner().unwrap(), public_key_of(&self.honest).unwrap());
+        until("the other member is back", || cosigner.is_member_online(&MemberId(honest))).await;
     }
 
     /// Retries the payment and checks that it conflicts with every withheld transaction.

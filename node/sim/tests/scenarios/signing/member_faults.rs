@@ -158,14 +158,18 @@ async fn coordinator_crash_during_keygen_is_all_or_nothing() {
             for node in &cluster.nodes {
                 on_disk.push(node.manager.list_dir().await.unwrap().len());
             }
-            let half_made = cluster.nodes.iter().any(|node| node.manager.core().is_some_and(|core| core.has_pending()));
+            let half_made =
+                cluster.nodes.iter().any(|node| node.manager.cosigner().is_some_and(|cosigner| cosigner.has_pending()));
             if !half_made && on_disk.iter().all(|count| *count == on_disk[0]) {
                 println!("{frames} frames: {} wallets", on_disk[0]);
                 outcomes.insert(on_disk[0]);
                 break;
             }
-            let pending: Vec<_> =
-                cluster.nodes.iter().map(|node| node.manager.core().map(|core| core.has_pending())).collect();
+            let pending: Vec<_> = cluster
+                .nodes
+                .iter()
+                .map(|node| node.manager.cosigner().map(|cosigner| cosigner.has_pending()))
+                .collect();
             let lists: Vec<_> = cluster.nodes.iter().map(|node| node.manager.list()).collect();
             assert!(Instant::now() < deadline, "{frames} frames: {on_disk:?}, pending {pending:?}, loaded {lists:?}");
             tokio::time::sleep(Duration::from_millis(50)).await;
@@ -193,7 +197,7 @@ async fn restarted_member_signs_again_automatically() {
 async fn member_that_cannot_open_its_share_does_not_report_it_as_unknown() {
     let mut cluster = Cluster::with_wallet(3).await;
     let dirs: Vec<_> = cluster.nodes.iter().map(|node| node.options.wallets_dir.join("w")).collect();
-    let shares = |manager: &WalletManager| (manager.core().unwrap().has_pending(), manager.list().len());
+    let shares = |manager: &WalletManager| (manager.cosigner().unwrap().has_pending(), manager.list().len());
     let mut stopped = Vec::new();
     for Node { manager, mut options, dir } in std::mem::take(&mut cluster.nodes) {
         options.load = Vec::new();

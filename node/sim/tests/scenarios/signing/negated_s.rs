@@ -34,7 +34,7 @@ struct Shares {
 #[keyless_sim::test]
 async fn a_message_signed_with_an_imported_key_verifies_although_the_last_signer_negates_s() {
     let cluster = Cluster::with_wallet(2).await;
-    let [honest, liar] = [0, 1].map(|index| cluster.nodes[index].manager.core().unwrap());
+    let [honest, liar] = [0, 1].map(|index| cluster.nodes[index].manager.cosigner().unwrap());
     key_import::import(honest.resharing(), &share_state(&cluster, 0), vec![secret(1)], vec![record_in("pkh", 1)])
         .await
         .unwrap();

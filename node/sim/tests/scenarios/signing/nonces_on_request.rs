@@ -41,7 +41,7 @@ async fn only_mainnet_keeps_no_stock_by_default_and_the_option_decides_on_any_ne
         (Network::Regtest, Some(false), false),
     ] {
         let cluster = Cluster::with(FakeChain::on(network), 2, |options| options.nonce_stock = option).await;
-        assert_eq!(cluster.nodes[0].manager.core().unwrap().keeps_nonce_stock(), expected, "{network}, {option:?}");
+        assert_eq!(cluster.nodes[0].manager.cosigner().unwrap().keeps_nonce_stock(), expected, "{network}, {option:?}");
         cluster.shutdown().await;
     }
 }

@@ -65,12 +65,12 @@ impl Requester {
         Self { cluster, raw, victim, coin, output, key: KeyId { chain, index } }
     }
 
-    pub fn core(&self) -> Arc<Cosigner> {
-        self.cluster.nodes[0].manager.core().unwrap().clone()
+    pub fn cosigner(&self) -> Arc<Cosigner> {
+        self.cluster.nodes[0].manager.cosigner().unwrap().clone()
     }
 
     pub fn share_state(&self) -> Arc<EpochState> {
-        self.core().state_by_name("w").unwrap()
+        self.cosigner().state_by_name("w").unwrap()
     }
 
     pub fn wallet(&self) -> Arc<dyn WalletHandle> {
@@ -172,10 +172,10 @@ async fn invalid_signing_request_gets_specific_refusal() {
     // second.
     let again = asker.raw.header();
     assert!(matches!(asker.answer_in(again, |_| {}).await, Message::Protocol(_)));
-    until("it is over", || !asker.core().sessions().iter().any(|row| row.id == again.session)).await;
+    until("it is over", || !asker.cosigner().sessions().iter().any(|row| row.id == again.session)).await;
     asker.raw.send(asker.victim, &again, &Message::Sign(asker.request()));
     tokio::time::sleep(Duration::from_millis(300)).await;
-    assert!(!asker.core().sessions().iter().any(|row| row.id == again.session));
+    assert!(!asker.cosigner().sessions().iter().any(|row| row.id == again.session));
     let other_epoch = SessionHeader { epoch: Epoch(3), ..asker.raw.header() };
     assert_eq!(asker.answer_in(other_epoch, |_| {}).await, Message::Refuse(Refusal::OtherEpoch(0)));
     let third = (1..=3).find(|index| !asker.request().signers.contains(index)).unwrap();
@@ -333,7 +333,7 @@ async fn reservations_suspensions_bans_and_share_state_block_requests() {
     assert!(matches!(&failed, Message::Refuse(Refusal::Failed(why)) if why.contains("malformed")), "{failed:?}");
     let header = asker.raw.header();
     asker.raw.ask_in(&header, asker.victim, &request).await;
-    assert!(asker.core().abort_session(&header.session));
+    assert!(asker.cosigner().abort_session(&header.session));
     let ended = asker.raw.next_in_session(&header).await;
     assert!(matches!(&ended, Message::Refuse(Refusal::Aborted(_))), "{ended:?}");
     asker.wallet().encrypt("words").await.unwrap();
@@ -350,9 +350,9 @@ async fn reservations_suspensions_bans_and_share_state_block_requests() {
     let restored = async {
         loop {
             let loaded = asker.cluster.nodes[0].manager.list() == ["w"];
-            let core = asker.core();
-            let online = core.is_member_online(&me);
-            if loaded && online && core.state_by_name("w").is_some_and(|share_state| share_state.is_unconfirmed()) {
+            let cosigner = asker.cosigner();
+            let online = cosigner.is_member_online(&me);
+            if loaded && online && cosigner.state_by_name("w").is_some_and(|share_state| share_state.is_unconfirmed()) {
                 return;
             }
             tokio::time::sleep(Duration::from_millis(10)).await;

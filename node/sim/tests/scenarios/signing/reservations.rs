@@ -45,20 +45,20 @@ async fn unsigned_payment_leaves_its_coin_unreserved() {
     let wallet = cluster.nodes[0].wallet("w");
     wallet.set_signing_policy(once()).await.unwrap();
     sign(&wallet, spend(coins[0])).await.unwrap();
-    let share_state = cluster.nodes[0].manager.core().unwrap().state_by_name("w").unwrap();
+    let share_state = cluster.nodes[0].manager.cosigner().unwrap().state_by_name("w").unwrap();
     assert_eq!(reserved(&share_state), 1);
     let others: Vec<_> = cluster.nodes[1..].iter().map(|node| node.options.identity.peer_id()).collect();
     others.iter().for_each(|other| cluster.hub.detach(other));
     let error = sign(&wallet, spend(coins[1])).await.unwrap_err();
     assert!(error.contains("0 of 1 needed co-signers are ready"), "{error}");
     others.iter().for_each(|other| cluster.hub.attach(other));
-    let core = Arc::clone(cluster.nodes[0].manager.core().unwrap());
-    until("they are back", || share_state.others().all(|other| core.is_member_online(&other))).await;
+    let cosigner = Arc::clone(cluster.nodes[0].manager.cosigner().unwrap());
+    until("they are back", || share_state.others().all(|other| cosigner.is_member_online(&other))).await;
     sign(&wallet, spend_to(coins[1], CONFLICTING_AMOUNT)).await.unwrap();
     assert_eq!(reserved(&share_state), 2);
     let said = wallet.test_signing_policy(spend(coins[1]), None).await.unwrap();
     assert!(said.decision == "ask" && said.reason.unwrap().contains("for other recipients"));
-    drop((share_state, core));
+    drop((share_state, cosigner));
     cluster.shutdown().await;
 }
 
@@ -74,7 +74,7 @@ async fn coordinator_that_goes_silent_does_not_block_other_payments() {
     let honest = asker.cluster.nodes[1].wallet("w");
     honest.synced().await.unwrap();
     sign(&honest, spend_to(asker.coin, CONFLICTING_AMOUNT)).await.unwrap();
-    assert!(asker.core().sessions().iter().any(|row| row.id == header.session), "the liar's is open still");
+    assert!(asker.cosigner().sessions().iter().any(|row| row.id == header.session), "the liar's is open still");
     // The reservation for the signed payment persists, for any requester and across restarts.
     assert_eq!(reserved(&asker.share_state()), 1);
     assert_eq!(asker.refused(|_| {}).await, Refusal::NeedsApproval);
@@ -113,7 +113,7 @@ async fn coordinator_that_reserves_all_coins_delays_others_only_briefly() {
             send(&wallet, Amount::from_sat(100_000)).await.unwrap();
             assert!(started.elapsed() < Duration::from_secs(8), "{:?}", started.elapsed());
         }
-        assert!(asker.core().sessions().iter().any(|row| row.id == header.session), "the liar's is open still");
+        assert!(asker.cosigner().sessions().iter().any(|row| row.id == header.session), "the liar's is open still");
         asker.cluster.shutdown().await;
     }
 }
@@ -280,7 +280,7 @@ async fn partial_signature_is_audited_and_counted_even_if_coordinator_withholds_
     let log = outcomes(&asker.share_state());
     assert!(log.ends_with(&["sign".to_owned(), "share".to_owned()]), "{log:?}");
     assert_eq!(asker.share_state().enforcer().entries(1, 0).unwrap()[0].2.kind, audit::Kind::Signed);
-    let third = asker.cluster.nodes[1].manager.core().unwrap().state_by_name("w").unwrap();
+    let third = asker.cluster.nodes[1].manager.cosigner().unwrap().state_by_name("w").unwrap();
     let count = asker.share_state().enforcer().synced_count();
     until("a third member knows how much it has signed", || {
         rollback::peer_counter(&third, &victim).unwrap().is_some_and(|mark| mark.reached.count == count)
@@ -328,7 +328,7 @@ async fn members_test_finished_transactions_on_mempool_one_per_coordinator_at_a_
     sign(&cluster.nodes[0].wallet("w"), spend(coins[0])).await.unwrap();
     // The test chain treats no signature as valid, so each member must log a script failure.
     for node in &cluster.nodes[1..] {
-        let share_state = node.manager.core().unwrap().state_by_name("w").unwrap();
+        let share_state = node.manager.cosigner().unwrap().state_by_name("w").unwrap();
         until("it has tried it", || {
             let log = share_state.enforcer().entries(100, 0).unwrap();
             log.iter()
@@ -337,14 +337,14 @@ async fn members_test_finished_transactions_on_mempool_one_per_coordinator_at_a_
         .await;
     }
     let mut liar = ScriptedMember::replace(&mut cluster, 1).await;
-    let core = Arc::clone(cluster.nodes[0].manager.core().unwrap());
-    let (me, victim, share_state) = (liar.me, core.me(), core.state_by_name("w").unwrap());
+    let cosigner = Arc::clone(cluster.nodes[0].manager.cosigner().unwrap());
+    let (me, victim, share_state) = (liar.me, cosigner.me(), cosigner.state_by_name("w").unwrap());
     let finished = Message::Finished(Blob(serialize(&spend(unknown_outpoint()).unsigned_tx)));
     let mut tried = async |times: usize| {
         (0..times).for_each(|_| liar.send(victim, &liar.header(), &finished));
         // Once the probe is answered, all earlier messages have been dispatched.
         liar.ask(victim, &Message::Probe).await;
-        until("all is over", || core.bytes_of(&me) == 0).await;
+        until("all is over", || cosigner.bytes_of(&me) == 0).await;
         let log = share_state.enforcer().entries(1_000, 0).unwrap();
         log.iter().filter(|(_, _, entry)| entry.member == Some(me) && entry.detail.starts_with("finished; ")).count()
     };
@@ -354,6 +354,6 @@ async fn members_test_finished_transactions_on_mempool_one_per_coordinator_at_a_
     assert!((1..=most).contains(&(count as u128)), "{count} tried, and at most {most} may be");
     cluster.nodes[0].wallet("w").suspend(&peer_name(&me), Some("a test")).await.unwrap();
     assert_eq!(tried(1).await, count);
-    drop((core, share_state));
+    drop((cosigner, share_state));
     cluster.shutdown().await;
 }

@@ -83,8 +83,8 @@ async fn sign_with_session_slots_exhausted() {
             tokio::spawn(async move { sign(&wallet, spend(coin)).await })
         })
         .collect();
-    let core = cluster.nodes[0].manager.core().unwrap().clone();
-    let own = || core.sessions().iter().filter(|row| row.coordinator == core.me()).count();
+    let cosigner = cluster.nodes[0].manager.cosigner().unwrap().clone();
+    let own = || cosigner.sessions().iter().filter(|row| row.coordinator == cosigner.me()).count();
     let started = Instant::now();
     until("every session that it may have is open", || own() == MAX_SESSIONS_PER_PEER).await;
     println!("{} requests have {MAX_SESSIONS_PER_PEER} sessions after {:?}", requests.len(), started.elapsed());
@@ -95,7 +95,7 @@ async fn sign_with_session_slots_exhausted() {
     for request in requests {
         request.await.unwrap().unwrap();
     }
-    drop(core);
+    drop(cosigner);
     cluster.shutdown().await;
 }
 
@@ -196,7 +196,7 @@ async fn signer_disconnected_or_suspended_after_sending_nonces_is_not_selected()
         if is_late { Fate::Hold } else { Fate::Deliver }
     });
     let wallet = cluster.nodes[0].wallet("w");
-    let share_state = cluster.nodes[0].manager.core().unwrap().state_by_name("w").unwrap();
+    let share_state = cluster.nodes[0].manager.cosigner().unwrap().state_by_name("w").unwrap();
     for (coin, leaves) in coins.into_iter().zip([false, true]) {
         // Only two other members are reachable, and the reply of one is held back.
         peers[2..].iter().for_each(|peer| cluster.hub.detach(peer));

@@ -29,7 +29,7 @@ use tss_wallet::{MemberId, SessionId, SignItem, Signature};
 use crate::support::scripted_member::{self, ScriptedMember, spend, spend_all, spend_to};
 
 fn share_state(cluster: &Cluster, index: usize) -> Arc<EpochState> {
-    cluster.nodes[index].manager.core().unwrap().state_by_name("w").unwrap()
+    cluster.nodes[index].manager.cosigner().unwrap().state_by_name("w").unwrap()
 }
 
 fn me(cluster: &Cluster, index: usize) -> MemberId {
@@ -433,7 +433,7 @@ async fn withheld_partial_signature_delays_briefly_and_malformed_one_is_blamed()
             }
         }
     });
-    until("the coordinator sees the liar", || cluster.nodes[0].manager.core().unwrap().is_member_online(&liar_id))
+    until("the coordinator sees the liar", || cluster.nodes[0].manager.cosigner().unwrap().is_member_online(&liar_id))
         .await;
     let took = sign(&wallet, spend(coins[2])).await.unwrap();
     let liar = liar.await.unwrap();

@@ -269,7 +269,7 @@ impl Party {
         Self {
             peer: node.options.identity.peer_id(),
             identity: SigningIdentity::from_seed(node.options.identity.seed()),
-            carrier: Arc::clone(node.manager.core().unwrap().carrier()),
+            carrier: Arc::clone(node.manager.cosigner().unwrap().carrier()),
         }
     }
 }

@@ -54,7 +54,7 @@ impl Office {
     }
 
     pub fn peer(&self, member: usize) -> keyless_p2p::cosigners::PeerId {
-        keyless_p2p::cosigners::peer_id_of(self.0.nodes[member].manager.core().unwrap().me().0)
+        keyless_p2p::cosigners::peer_id_of(self.0.nodes[member].manager.cosigner().unwrap().me().0)
     }
 
     pub fn user(&self, member: usize, name: &str) -> Client {

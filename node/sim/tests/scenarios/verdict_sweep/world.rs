@@ -99,7 +99,7 @@ impl World {
     }
 
     pub fn epochs(&self) -> [Option<Epoch>; NODES] {
-        std::array::from_fn(|member| Some(self.manager(member)?.core().unwrap().state_by_name(WALLET)?.epoch()))
+        std::array::from_fn(|member| Some(self.manager(member)?.cosigner().unwrap().state_by_name(WALLET)?.epoch()))
     }
 
     pub async fn pay(&self, wallet: &Arc<dyn WalletHandle>) -> Result<Txid, RpcError> {

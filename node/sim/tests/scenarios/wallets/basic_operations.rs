@@ -257,7 +257,7 @@ async fn concurrent_payments_from_all_members_do_not_double_spend() {
 #[keyless_sim::test]
 async fn sendall_does_not_spend_coin_reserved_by_another_member() {
     let (cluster, coins) = funded(1).await;
-    let share_state = |index: usize| cluster.nodes[index].manager.core().unwrap().state_by_name("w");
+    let share_state = |index: usize| cluster.nodes[index].manager.cosigner().unwrap().state_by_name("w");
     until("all have the wallet", || (0..3).all(|index| share_state(index).is_some())).await;
     let payer = MemberId(cluster.nodes[1].options.identity.public_key());
     let taken =

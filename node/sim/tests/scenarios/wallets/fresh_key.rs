@@ -232,7 +232,7 @@ async fn member_whose_own_attempt_lost_names_the_payment_of_the_predecessor() {
     // Member 0 has released a partial signature in the successor, which no other member has joined.
     let coin = on_new.call("listunspent", json!([])).await.unwrap()[0].take();
     let coin = OutPoint::new(coin["txid"].as_str().unwrap().parse().unwrap(), coin["vout"].as_u64().unwrap() as u32);
-    let successor = node.manager.core().unwrap().state_by_name("new").unwrap();
+    let successor = node.manager.cosigner().unwrap().state_by_name("new").unwrap();
     assert!(
         successor.payments().remember_payment("invoice-7", spend(coin).unsigned_tx.compute_txid(), &[coin]).unwrap()
     );

@@ -34,8 +34,8 @@ use crate::reshare::new_members::configure_cosigners;
 use crate::reshare::share_lifecycle::{lose_a_disk, with_a_lost_disk};
 use crate::rollback::detection::share_state;
 
-fn is_in_ceremony(core: &Cosigner) -> bool {
-    core.sessions().iter().any(|row| row.kind.is_ceremony())
+fn is_in_ceremony(cosigner: &Cosigner) -> bool {
+    cosigner.sessions().iter().any(|row| row.kind.is_ceremony())
 }
 
 /// Returns the errors from restoring `file` as `name` and from creating a wallet called `name`.
@@ -103,10 +103,10 @@ async fn keygen_leaves_a_concurrently_created_database_untouched() {
 #[keyless_sim::test]
 async fn share_unloaded_in_the_last_ceremony_step_is_not_reopened() {
     let cluster = Cluster::with_wallet(3).await;
-    let (core, id) = (Arc::clone(cluster.nodes[2].manager.core().unwrap()), share_state(&cluster, 2).wallet());
+    let (cosigner, id) = (Arc::clone(cluster.nodes[2].manager.cosigner().unwrap()), share_state(&cluster, 2).wallet());
     let last = cluster.nodes[2].options.identity.peer_id();
     let (signed, (told, mut let_go)) = (Arc::new(Mutex::new(BTreeSet::new())), mpsc::unbounded_channel());
-    let (others, mut once) = (Arc::clone(&signed), Some(Arc::clone(&core)));
+    let (others, mut once) = (Arc::clone(&signed), Some(Arc::clone(&cosigner)));
     // The third member signs the certificate last, so its own signature completes the certificate.
     cluster.hub.set_rule(move |from, to, bytes| {
         let mut others = others.lock().unwrap();
@@ -116,12 +116,12 @@ async fn share_unloaded_in_the_last_ceremony_step_is_not_reopened() {
         if *to == last && is_of_round(CERTIFICATE, from, to, bytes) {
             others.insert(*from);
         }
-        if let Some(core) = once.take_if(|_| *from == last && is_of_round(CERTIFICATE, from, to, bytes)) {
+        if let Some(cosigner) = once.take_if(|_| *from == last && is_of_round(CERTIFICATE, from, to, bytes)) {
             // Poll the release here, so that it starts before the ceremony takes its last step.
-            let releases = Arc::clone(&core);
+            let releases = Arc::clone(&cosigner);
             let mut release = Box::pin(async move { releases.release(id).await });
             assert!(release.as_mut().now_or_never().is_none(), "the release waits for the ceremony");
-            assert!(core.state(&id).is_none());
+            assert!(cosigner.state(&id).is_none());
             told.send(tokio::spawn(release)).unwrap();
         }
         Fate::Deliver
@@ -132,8 +132,8 @@ async fn share_unloaded_in_the_last_ceremony_step_is_not_reopened() {
     cluster.hub.release();
     assert_eq!(refresh.await.unwrap().unwrap().epoch, 1);
     let_go.try_recv().unwrap().await.unwrap();
-    assert!(core.state(&id).is_none());
-    drop(core);
+    assert!(cosigner.state(&id).is_none());
+    drop(cosigner);
     cluster.shutdown().await;
 }
 
@@ -151,8 +151,8 @@ async fn create_and_restore_are_refused_while_a_share_of_that_name_is_dealt() {
     });
     let manager = Arc::clone(&node.manager);
     let repair = tokio::spawn(async move { manager.repair_share("w", None).await });
-    let core = Arc::clone(node.manager.core().unwrap());
-    until("it takes part", || is_in_ceremony(&core)).await;
+    let cosigner = Arc::clone(node.manager.cosigner().unwrap());
+    until("it takes part", || is_in_ceremony(&cosigner)).await;
 
     let dir = node.options.wallets_dir.join("w");
     for name in ["w", "w/", dir.to_str().unwrap()] {
@@ -173,7 +173,7 @@ async fn create_and_restore_are_refused_while_a_share_of_that_name_is_dealt() {
     cluster.nodes.push(node);
     wait_for("it has the wallet", async || cluster.nodes[2].manager.list() == ["w"]).await;
     send(&cluster.nodes[2].wallet("w"), Amount::ONE_BTC).await.unwrap();
-    drop(core);
+    drop(cosigner);
     cluster.shutdown().await;
 }
 
@@ -186,11 +186,11 @@ async fn leave_pending_share(cluster: &Cluster, next: [String; 3]) {
     });
     let wallet = cluster.nodes[0].wallet("a");
     let reshare = tokio::spawn(async move { wallet.reshare(2, &next).await });
-    let core = cluster.nodes[3].manager.core().unwrap();
-    until("it has a share that waits", || core.is_joining("a")).await;
+    let cosigner = cluster.nodes[3].manager.cosigner().unwrap();
+    until("it has a share that waits", || cosigner.is_joining("a")).await;
     abort_running_ceremony(&cluster.nodes[0]);
     reshare.await.unwrap().unwrap_err();
-    until("its ceremony is over", || !is_in_ceremony(core)).await;
+    until("its ceremony is over", || !is_in_ceremony(cosigner)).await;
 }
 
 /// Two open instances of one share would both write its audit log.
@@ -204,7 +204,7 @@ async fn share_activated_during_maintenance_of_another_is_opened_once() {
     leave_pending_share(&cluster, next.clone()).await;
 
     // Each maintenance pass starts with wallet `a`, whose query goes unanswered for two seconds.
-    let other = cluster.nodes[0].manager.core().unwrap().state_by_name("a").unwrap().wallet();
+    let other = cluster.nodes[0].manager.cosigner().unwrap().state_by_name("a").unwrap().wallet();
     let [asked, joins] = [0, 3].map(|index| cluster.nodes[index].options.identity.peer_id());
     let (looks, is_held) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicBool::new(true)));
     let (counted, holds) = (Arc::clone(&looks), Arc::clone(&is_held));
@@ -222,17 +222,17 @@ async fn share_activated_during_maintenance_of_another_is_opened_once() {
     };
     let wallet = cluster.nodes[0].wallet("w");
     let reshare = tokio::spawn(async move { wallet.reshare(2, &next).await });
-    let core = Arc::clone(cluster.nodes[3].manager.core().unwrap());
-    until("it has signed for the second share", || core.is_joining("w")).await;
+    let cosigner = Arc::clone(cluster.nodes[3].manager.cosigner().unwrap());
+    until("it has signed for the second share", || cosigner.is_joining("w")).await;
     next_look().await;
     is_held.store(false, Ordering::Relaxed);
     cluster.hub.release();
-    until("that one is in force", || core.state_by_name("w").is_some()).await;
+    until("that one is in force", || cosigner.state_by_name("w").is_some()).await;
     let opened = share_state(&cluster, 3);
     next_look().await;
     assert!(Arc::ptr_eq(opened.enforcer(), share_state(&cluster, 3).enforcer()));
     reshare.await.unwrap().unwrap();
-    drop((opened, core));
+    drop((opened, cosigner));
     cluster.shutdown().await;
 }
 
@@ -277,12 +277,12 @@ async fn repair_waiting_for_wallet_load_does_not_delay_shutdown() {
     });
     let manager = Arc::clone(&node.manager);
     let repair = tokio::spawn(async move { manager.repair_share("w", None).await });
-    let core = Arc::clone(node.manager.core().unwrap());
-    until("the share has arrived", || core.state_by_name("w").is_some()).await;
+    let cosigner = Arc::clone(node.manager.cosigner().unwrap());
+    until("the share has arrived", || cosigner.state_by_name("w").is_some()).await;
     // The repair call polls once a second for the share.
     tokio::time::sleep(Duration::from_secs(2)).await;
     assert!(!repair.is_finished(), "the call waits for the wallet");
-    let (stopped, stop) = (Instant::now(), keyless_sim::spawn(async move || core.stop().await));
+    let (stopped, stop) = (Instant::now(), keyless_sim::spawn(async move || cosigner.stop().await));
     let repaired = repair.await.unwrap().unwrap();
     // Without the shutdown, the call would wait ten seconds.
     assert!(stopped.elapsed() < Duration::from_secs(5), "{:?}", stopped.elapsed());

@@ -149,7 +149,7 @@ async fn freeze_and_ban_that_a_moved_share_could_not_store_still_apply() {
     moved.ban(other, "a failed check".to_owned(), 0).unwrap_err();
     node.manager.freeze("w", "a drill").await.unwrap();
     node.manager.load("moved", None).await.unwrap();
-    let opened = node.manager.core().unwrap().state_by_name("moved").unwrap();
+    let opened = node.manager.cosigner().unwrap().state_by_name("moved").unwrap();
     assert!(opened.freezes().is_frozen() && opened.bans().contains(&other));
     cluster.shutdown().await;
 }

@@ -64,7 +64,7 @@ async fn a_wallet_does_not_load_with_an_unreadable_payment_or_ledger_row() {
 async fn a_share_does_not_open_with_an_unreadable_promise() {
     let cluster = Cluster::with_wallet(2).await;
     let (node, held) = (&cluster.nodes[0], share_state(&cluster, 0));
-    let (seal_key, me) = (node.options.files.seal_key(), node.manager.core().unwrap().me());
+    let (seal_key, me) = (node.options.files.seal_key(), node.manager.cosigner().unwrap().me());
     let open = || EpochState::open("w", held.dir(), Arc::clone(held.db()), &seal_key, me).map(drop);
     let rows: [(Family, &[u8], &str); 9] = [
         (Family::Claims, b"removed", "the list of removed members"),
@@ -107,7 +107,7 @@ async fn an_unreadable_idempotency_record_stops_a_second_payment() {
 async fn a_member_does_not_vouch_for_a_wallet_with_an_unreadable_counter_or_pending_epoch() {
     let log = Log::listen();
     let cluster = Cluster::with_wallet(2).await;
-    let (held, asker) = (share_state(&cluster, 0), cluster.nodes[1].manager.core().unwrap());
+    let (held, asker) = (share_state(&cluster, 0), cluster.nodes[1].manager.cosigner().unwrap());
     let unready = async || status::unready(asker.transport(), &share_state(&cluster, 1)).await;
     let counter = [b"fence/3/of/".as_slice(), asker.me().as_bytes()].concat();
     for (family, key, what) in
@@ -137,10 +137,10 @@ async fn unreadable_informational_rows_are_logged_and_kept() {
     assert!(blame::accusations(&held).unwrap().is_empty());
     assert_eq!(stored_acknowledgements(held.db()), None);
     // A peer outside the roster is looked up among the dealers.
-    let core = manager.core().unwrap();
+    let cosigner = manager.cosigner().unwrap();
     let stranger = SigningIdentity::from_seed(&[9; 32]).member_id();
     let header = SessionHeader { wallet: held.wallet(), epoch: Epoch(0), session: SessionId([1; 32]) };
-    reshare::on_ask_keys(core.peers(), core.shares(), stranger, header);
+    reshare::on_ask_keys(cosigner.peers(), cosigner.shares(), stranger, header);
 
     for key in keys {
         assert!(log.count(&format!("cannot be read (row {key})")) > 0, "{key}");

@@ -1,6 +1,6 @@
 use bitcoin::hashes::Hash;
 use bitcoin::{Amount, ScriptBuf};
-use keyless_signer::wire::course::{BlockingCall, CutOffCall, Ending};
+use keyless_signer::wire::request_facts::{BlockingCall, CutOffCall, Ending};
 use tss_wallet::MemberId;
 
 use super::Attempt::{FailedCall, OwnUnderKey, Reported};

@@ -8,7 +8,7 @@ use bitcoin::{Amount, OutPoint, ScriptBuf, Transaction, TxOut, Txid};
 use keyless_cosigner::wire::idempotency::unsigned_txid;
 use keyless_signer::lifecycle::{Event, State};
 use keyless_signer::schema::rows;
-use keyless_signer::wire::course::{Ending, default_if_absent};
+use keyless_signer::wire::request_facts::{Ending, default_if_absent};
 use serde::{Deserialize, Serialize};
 use tss_wallet::store::{Batch, Sync};
 use tss_wallet::{Family, SessionId, WalletDb};

@@ -4,8 +4,8 @@ use keyless_cosigner::error::{Absence, Missing, Obstacle};
 use keyless_cosigner::{QuorumError, peer_name};
 use keyless_rpc::error::{Cause, Reason};
 use keyless_rpc::json::Value;
-use keyless_signer::wire::course::Ending;
 use keyless_signer::wire::refusal::Refusal;
+use keyless_signer::wire::request_facts::Ending;
 use tss_wallet::policy::Denial;
 
 /// A member's reasons that become the whole error's, because waiting does not end them. The first that applies wins.

@@ -62,8 +62,8 @@ impl Request<'_> {
         let mut all = self.approvals.take();
         all.retain(|earlier| !is_superseded(earlier));
         all.extend(replies.values().flatten().cloned());
-        let request = (&self.checked.request, gate::origin_of(&self.asking(None)));
-        let valid = gate::valid_approvals(self.share_state, &all, request, self.cx.chain.now());
+        let origin = gate::origin_of(&self.requester(None));
+        let valid = gate::valid_approvals(self.share_state, &all, &self.checked.request, origin, self.cx.chain.now());
         let has_approved = |member: &MemberId| valid.iter().any(|approval| approval.member == *member);
         let lacking = replies.into_iter().filter(|(member, _)| !has_approved(member));
         let cause = |(member, reply): (MemberId, Result<SignedApproval, Missing>)| match reply {
@@ -91,7 +91,7 @@ impl Request<'_> {
         for &member in members {
             let reply = if member == cx.me() {
                 let own =
-                    gate::approve(&cx.signer(), share_state, cx.peers.identity(), &self.asking(None), &self.checked);
+                    gate::approve(&cx.signer(), share_state, cx.peers.identity(), &self.requester(None), &self.checked);
                 own.map_err(|refusal| Missing::refused(member, &refusal))
             } else if let Some(why) = share_state.exclusion(&member) {
                 Err(Missing { member, why })
@@ -134,13 +134,13 @@ impl Request<'_> {
     }
 
     pub(super) fn referral(&self) -> Referral {
-        let asking = self.asking(None);
+        let requester = self.requester(None);
         Referral {
             subject: self.subject.clone(),
             idempotency_key: self.terms.idempotency_key.map(str::to_owned),
             coins: self.terms.coins,
-            approval_seconds: u32::try_from(asking.approval_seconds).unwrap_or(u32::MAX),
-            provenance: asking.provenance,
+            approval_seconds: u32::try_from(requester.approval_seconds).unwrap_or(u32::MAX),
+            provenance: requester.provenance,
         }
     }
 }

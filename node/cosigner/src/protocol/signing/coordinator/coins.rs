@@ -5,8 +5,8 @@
 
 use bitcoin::OutPoint;
 use keyless_signer::gate::{self, Permit};
-use keyless_signer::validate::facts;
 use keyless_signer::validate::mempool::is_about_coins;
+use keyless_signer::validate::policy_input;
 use keyless_signer::wire::refusal::Refusal;
 use tss_wallet::MemberId;
 
@@ -131,7 +131,7 @@ impl Request<'_> {
         others_sign: bool,
         selection: &Selection,
     ) -> Option<QuorumError> {
-        if *refusal == Refusal::KeyHeld && self.checked.named.is_some() {
+        if *refusal == Refusal::KeyHeld && self.checked.idempotency.is_some() {
             self.later.set(true);
         }
         let coin = self.coin_of(refusal)?;
@@ -156,7 +156,7 @@ impl Request<'_> {
             return Ok(());
         }
         gate::note_ruled_out(&self.cx.signer(), self.share_state, &self.checked);
-        let facts = facts::facts(self.cx.chain, self.cx.me(), &self.checked);
+        let facts = policy_input::gather(self.cx.chain, self.cx.me(), &self.checked);
         self.share_state.enforcer().signed_for_others(&facts).map_or(Ok(()), |coin| Err(QuorumError::CoinTaken(coin)))
     }
 }

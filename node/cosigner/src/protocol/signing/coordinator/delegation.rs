@@ -36,7 +36,7 @@ impl Request<'_> {
         if others.len() < needed {
             return Err(QuorumError::EveryMemberSigns);
         }
-        let mut logged = entry(self.cx.chain, &self.asking(None), &self.checked);
+        let mut logged = entry(self.cx.chain, &self.requester(None), &self.checked);
         logged.set_outcome("delegate");
         self.share_state.enforcer().log_rate_limited(logged)?;
         loop {

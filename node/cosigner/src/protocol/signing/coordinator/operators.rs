@@ -10,8 +10,8 @@ use std::time::Duration;
 use keyless_signer::gate::{self, Permit};
 use keyless_signer::records::record;
 use keyless_signer::validate::summary::entry;
-use keyless_signer::wire::course::Ending;
 use keyless_signer::wire::refusal::Refusal;
+use keyless_signer::wire::request_facts::Ending;
 use tss_wallet::policy::Denial;
 use tss_wallet::{MemberId, SessionId};
 
@@ -29,7 +29,7 @@ impl Request<'_> {
     /// Authorizes the request on this node, waiting for its operator if the policy requires approval.
     pub(crate) async fn own_decision(&self) -> Result<Permit, QuorumError> {
         loop {
-            match gate::decide(&self.cx.signer(), self.share_state, &self.asking(None), &self.checked).await {
+            match gate::decide(&self.cx.signer(), self.share_state, &self.requester(None), &self.checked).await {
                 Ok(permit) => return Ok(permit),
                 Err(Refusal::AwaitsApproval(members)) if !members.contains(&self.cx.me()) => {
                     let collected = self.collect(&members.into_iter().collect()).await?;
@@ -157,9 +157,9 @@ impl Request<'_> {
     pub(super) fn check_standing(&self) -> Result<(), QuorumError> {
         self.tracker.check_open()?;
         let standing =
-            gate::check_standing(&self.cx.signer(), self.share_state, &self.asking(None), &self.checked.request);
+            gate::check_standing(&self.cx.signer(), self.share_state, &self.requester(None), &self.checked.request);
         standing.map_err(|refusal| {
-            gate::log_refusal(self.share_state, entry(self.cx.chain, &self.asking(None), &self.checked), &refusal);
+            gate::log_refusal(self.share_state, entry(self.cx.chain, &self.requester(None), &self.checked), &refusal);
             QuorumError::OwnRefusal(refusal)
         })
     }

@@ -574,7 +574,7 @@ impl Run<'_> {
             authorize::signed(
                 cx.transport(),
                 share_state,
-                &self.request.asking(Some(session)),
+                &self.request.requester(Some(session)),
                 self.trail,
                 checked,
                 signatures,

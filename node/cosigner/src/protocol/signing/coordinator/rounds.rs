@@ -126,7 +126,7 @@ impl Request<'_> {
         let Self { cx, share_state, .. } = *self;
         let header = channel.header();
         let timeout = self.deadline.get().saturating_duration_since(Instant::now());
-        let asking = self.asking(Some(header.session));
+        let requester = self.requester(Some(header.session));
         let request_ends = channel.now() + timeout;
         let request = self.sign_request(header.session, &signers, timeout);
         let mode = request.mode;
@@ -155,7 +155,7 @@ impl Request<'_> {
                 authorize::signed(
                     cx.transport(),
                     share_state,
-                    &asking,
+                    &requester,
                     coordination.audit(),
                     &self.checked,
                     &signatures,

@@ -113,8 +113,8 @@ pub(super) async fn sign(
     envelope: CountedBytes,
     deadline: Deadline,
 ) -> Result<bool, Refusal> {
-    let Part { cx, share_state, channel, asking, trail, checked, .. } = part;
-    let coordinator = asking.coordinator;
+    let Part { cx, share_state, channel, requester, trail, checked, .. } = part;
+    let coordinator = requester.coordinator;
     let commitments =
         read(of_signers, attempt, checked.items.len()).ok_or_else(|| Refusal::Malformed("its nonces".to_owned()))?;
     let mine = attempt.signers.iter().zip(of_signers).find(|(party, _)| **party == share_state.me());
@@ -133,7 +133,7 @@ pub(super) async fn sign(
     channel.send(coordinator, SHARE_ROUND, &Message::Share { answer: Blob(body), next });
     restock(cx.settings, share_state, coordinator);
     let Some(signatures) = signatures(part, &expected, deadline).await? else { return Ok(false) };
-    authorize::signed(cx.transport(), share_state, asking, trail, checked, &signatures);
+    authorize::signed(cx.transport(), share_state, requester, trail, checked, &signatures);
     tracing::info!(session = %channel.header().session, wallet = share_state.name(), items = checked.items.len(), "signed");
     Ok(true)
 }
@@ -144,8 +144,8 @@ async fn signatures(
     expected: &Expected,
     deadline: Deadline,
 ) -> Result<Option<Vec<Signature>>, Refusal> {
-    let Part { channel, asking, .. } = part;
-    let (coordinator, session) = (asking.coordinator, channel.header().session);
+    let Part { channel, requester, .. } = part;
+    let (coordinator, session) = (requester.coordinator, channel.header().session);
     channel.set_state(SessionStep::Signing, [coordinator]);
     loop {
         match channel.next(deadline).await {
@@ -180,21 +180,21 @@ fn parse(bytes: &[u8]) -> Option<Vec<Signature>> {
 /// Converts a nonce error to a refusal. An honest coordinator never requests one nonce for two messages, so that case
 /// is recorded as an accusation.
 fn refused(part: Part<'_>, error: NonceError, envelope: CountedBytes) -> Refusal {
-    let Part { cx, share_state, channel, asking, .. } = part;
+    let Part { cx, share_state, channel, requester, .. } = part;
     let session = channel.header().session;
     tracing::warn!(
         %session,
-        coordinator = %asking.coordinator,
+        coordinator = %requester.coordinator,
         %error,
         "signing request refused: its nonces are unknown or already used"
     );
     if error == (NonceError::Used { other: true }) {
         let mut evidence = Evidence::default();
-        if let Ok(head) = wire::head_of(&envelope, cx.me(), asking.coordinator) {
+        if let Ok(head) = wire::head_of(&envelope, cx.me(), requester.coordinator) {
             evidence.keep(envelope, head);
         }
         let accusation = Accusation {
-            member: asking.coordinator,
+            member: requester.coordinator,
             kind: "nonce reuse".to_owned(),
             session,
             time: cx.chain.now(),

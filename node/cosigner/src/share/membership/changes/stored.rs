@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use keyless_signer::wire::course::Ending;
+use keyless_signer::wire::request_facts::Ending;
 use serde::{Deserialize, Serialize};
 use tss_wallet::keys::fallback::FallbackTerms;
 use tss_wallet::{Epoch, MemberId, PublicKeys, SessionId, WalletId};

@@ -40,32 +40,32 @@ impl KeyReservations {
     pub(crate) fn take(&mut self, request: &KeyRequest, by: MemberId, now: Instant, timeout: Duration) -> bool {
         self.held.retain(|_, hold| hold.until > now);
         self.waits.retain(|_, wait| now.saturating_duration_since(wait.last) < KEY_WAITER_TTL);
-        if let Some(known) = self.held.get(&request.name) {
+        if let Some(known) = self.held.get(&request.key_digest) {
             if known.by == by {
                 return known.token == request.token;
             }
-            if !self.has_waited(request.name, by, now, timeout) {
+            if !self.has_waited(request.key_digest, by, now, timeout) {
                 return false;
             }
         }
-        self.waits.remove(&(request.name, by));
+        self.waits.remove(&(request.key_digest, by));
         if self.held.values().filter(|hold| hold.by == by).count() < MAX_HELD_PER_MEMBER {
             let seconds = u64::from(request.seconds).min(OPEN_SECONDS_UNATTENDED);
             let until = now + Duration::from_secs(seconds);
-            let before = self.held.remove(&request.name).filter(|before| before.payment.is_none());
+            let before = self.held.remove(&request.key_digest).filter(|before| before.payment.is_none());
             let before = before.map(|hold| Box::new(Hold { before: None, ..hold }));
-            self.held.insert(request.name, Hold { by, token: request.token, until, payment: None, before });
+            self.held.insert(request.key_digest, Hold { by, token: request.token, until, payment: None, before });
         }
         true
     }
 
-    pub(crate) fn has_waited(&mut self, name: [u8; 32], by: MemberId, now: Instant, timeout: Duration) -> bool {
-        if let Some(wait) = self.waits.get_mut(&(name, by)) {
+    pub(crate) fn has_waited(&mut self, key_digest: [u8; 32], by: MemberId, now: Instant, timeout: Duration) -> bool {
+        if let Some(wait) = self.waits.get_mut(&(key_digest, by)) {
             wait.last = now;
             return now.saturating_duration_since(wait.since) >= timeout;
         }
         if self.waits.keys().filter(|(_, member)| *member == by).count() < MAX_HELD_PER_MEMBER {
-            self.waits.insert((name, by), Wait { since: now, last: now });
+            self.waits.insert((key_digest, by), Wait { since: now, last: now });
         }
         false
     }
@@ -73,8 +73,8 @@ impl KeyReservations {
     /// Registers a payment that is about to be signed for a coordinator; returns false while another coordinator holds
     /// the key. An unleased key is allowed, because the t signatures then act as the lease. A preempted holder regains
     /// the key if its successor has not begun a payment.
-    pub(crate) fn begin(&mut self, name: &[u8; 32], by: &MemberId, payment: Txid, now: Instant) -> bool {
-        let Some(hold) = self.held.get_mut(name).filter(|hold| hold.until > now) else { return true };
+    pub(crate) fn begin(&mut self, key_digest: &[u8; 32], by: &MemberId, payment: Txid, now: Instant) -> bool {
+        let Some(hold) = self.held.get_mut(key_digest).filter(|hold| hold.until > now) else { return true };
         if hold.by != *by {
             let before = hold.before.take_if(|before| before.by == *by).filter(|_| hold.payment.is_none());
             let Some(before) = before else { return false };
@@ -84,19 +84,19 @@ impl KeyReservations {
         true
     }
 
-    pub(crate) fn is_held(&self, name: &[u8; 32], now: Instant) -> bool {
-        self.held.get(name).is_some_and(|hold| hold.until > now)
+    pub(crate) fn is_held(&self, key_digest: &[u8; 32], now: Instant) -> bool {
+        self.held.get(key_digest).is_some_and(|hold| hold.until > now)
     }
 
     /// Returns the payment in progress under a key.
-    pub(crate) fn payment(&self, name: &[u8; 32]) -> Option<Txid> {
-        self.held.get(name)?.payment
+    pub(crate) fn payment(&self, key_digest: &[u8; 32]) -> Option<Txid> {
+        self.held.get(key_digest)?.payment
     }
 
     pub(crate) fn free(&mut self, request: &KeyRequest, by: &MemberId) {
         let of_it = |hold: &Hold| hold.by == *by && hold.token == request.token;
-        if self.held.get(&request.name).is_some_and(of_it) {
-            self.held.remove(&request.name);
+        if self.held.get(&request.key_digest).is_some_and(of_it) {
+            self.held.remove(&request.key_digest);
         }
     }
 

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use keyless_signer::wire::course::PAYMENT;
 use keyless_signer::wire::facts::Topic;
+use keyless_signer::wire::request_facts::PAYMENT;
 
 use crate::share::replication::facts::log::FactKey;
 

@@ -12,9 +12,9 @@ use tss_wallet::{Family, MemberId, WalletDb};
 
 use crate::env::caller;
 use crate::error::state::StateError;
-use crate::policy::approvals::{AnswerError, Asked, MAX_OPEN_PER_ASKER, OperatorReply};
 use crate::policy::enforcer::PolicyEnforcer;
-use crate::schema::approval::{Answer, Approval, OPEN_SECONDS, Users};
+use crate::policy::questions::{AnswerError, Asked, MAX_OPEN_PER_ASKER, OperatorReply};
+use crate::schema::approval::{Answer, OPEN_SECONDS, Question, Users};
 use crate::timeouts::APPROVAL_ABANDONED;
 use crate::wire::consent::Consent;
 
@@ -32,24 +32,24 @@ fn enforcer() -> (PolicyEnforcer, TempDir) {
 }
 
 /// The request as the next start would load it.
-fn stored(enforcer: &PolicyEnforcer, request: &[u8; 32]) -> Option<Approval> {
+fn stored(enforcer: &PolicyEnforcer, request: &[u8; 32]) -> Option<Question> {
     let reopened = PolicyEnforcer::open(Arc::clone(&enforcer.db), Network::Regtest).unwrap();
-    reopened.approval(request).map(|(row, _)| row)
+    reopened.stored_question(request)
 }
 
 fn txid(byte: u8) -> Txid {
     Txid::from_byte_array([byte; 32])
 }
 
-fn question_at(now: u64) -> Approval {
-    Approval { text: "add a member".to_owned(), ..Approval::new(ASKER, "roster", now, EXPIRES - ASKED) }
+fn question_at(now: u64) -> Question {
+    Question { text: "add a member".to_owned(), ..Question::new(ASKER, "roster", now, EXPIRES - ASKED) }
 }
 
-fn payment(byte: u8) -> Approval {
-    Approval { txid: Some(txid(byte)), transaction: vec![byte], ..question_at(ASKED) }
+fn payment(byte: u8) -> Question {
+    Question { txid: Some(txid(byte)), transaction: vec![byte], ..question_at(ASKED) }
 }
 
-fn open(enforcer: &PolicyEnforcer, request: [u8; 32], question: Approval) {
+fn open(enforcer: &PolicyEnforcer, request: [u8; 32], question: Question) {
     let opened = Asked { expires: question.expires, opened: true };
     assert_eq!(enforcer.ask_operator(request, question).unwrap(), OperatorReply::Waits(opened));
 }
@@ -114,26 +114,26 @@ fn a_request_beyond_the_askers_quota_is_neither_stored_nor_logged() {
     enforcer.withdraw_approval(&[0; 32], &ASKER);
     assert_eq!(enforcer.ask_operator(REQUEST, question_at(ASKED)).unwrap(), OperatorReply::Crowded);
     assert_eq!((stored(&enforcer, &REQUEST), log(&enforcer).len()), (None, MAX_OPEN_PER_ASKER));
-    open(&enforcer, REQUEST, Approval { coordinator: OTHER_MEMBER, ..question_at(ASKED) });
+    open(&enforcer, REQUEST, Question { coordinator: OTHER_MEMBER, ..question_at(ASKED) });
 }
 
 #[test]
 fn the_views_of_a_request_follow_its_answer_and_its_expiry() {
     let (enforcer, _dir) = enforcer();
-    assert_eq!((enforcer.question(&REQUEST), enforcer.approval(&REQUEST)), (None, None));
+    assert_eq!((enforcer.unanswered_question(&REQUEST), enforcer.question_with_askers(&REQUEST)), (None, None));
     assert_eq!(enforcer.consent(&REQUEST, ASKED), Consent::NotAsked);
 
     open(&enforcer, REQUEST, question_at(ASKED));
-    assert_eq!(enforcer.question(&REQUEST), Some(question_at(ASKED)));
-    assert_eq!(enforcer.approval(&REQUEST), Some((question_at(ASKED), [ASKER].into())));
+    assert_eq!(enforcer.unanswered_question(&REQUEST), Some(question_at(ASKED)));
+    assert_eq!(enforcer.question_with_askers(&REQUEST), Some((question_at(ASKED), [ASKER].into())));
     assert_eq!(enforcer.pending_approvals(EXPIRES - 1), [(REQUEST, question_at(ASKED))]);
     assert_eq!(enforcer.consent(&REQUEST, EXPIRES - 1), Consent::Pending);
     assert_eq!(enforcer.pending_approvals(EXPIRES), []);
     assert_eq!(enforcer.consent(&REQUEST, EXPIRES), Consent::NotAsked);
 
     let answered = enforcer.answer(&REQUEST, Answer::Approved, ASKED).unwrap();
-    assert_eq!((enforcer.question(&REQUEST), enforcer.pending_approvals(ASKED)), (None, Vec::new()));
-    assert_eq!(enforcer.approval(&REQUEST), Some((answered, [ASKER].into())));
+    assert_eq!((enforcer.unanswered_question(&REQUEST), enforcer.pending_approvals(ASKED)), (None, Vec::new()));
+    assert_eq!(enforcer.question_with_askers(&REQUEST), Some((answered, [ASKER].into())));
     assert_eq!(enforcer.consent(&REQUEST, ASKED), Consent::Approved);
     enforcer.answer(&REQUEST, rejection(), ASKED).unwrap();
     assert_eq!(enforcer.consent(&REQUEST, ASKED), Consent::Rejected("too much".to_owned()));
@@ -164,7 +164,7 @@ fn only_its_asker_withdraws_a_request() {
 
     enforcer.withdraw_approval(&REQUEST, &ASKER);
     assert_eq!(enforcer.pending_approvals(ASKED), []);
-    assert_eq!(enforcer.approval(&REQUEST), Some((payment(1), [].into())));
+    assert_eq!(enforcer.question_with_askers(&REQUEST), Some((payment(1), [].into())));
     assert!(matches!(enforcer.answer(&REQUEST, Answer::Approved, ASKED), Err(AnswerError::Unknown)));
 }
 
@@ -178,15 +178,19 @@ fn only_a_rejection_that_is_in_force_is_withdrawn() {
     assert!(!enforcer.withdraw_rejection(&REQUEST, ASKED).unwrap(), "approved");
     let rejected = enforcer.answer(&REQUEST, rejection(), ASKED).unwrap();
     // It counts against repeats of its payment for a day after its request has expired.
-    let last_second = rejected.expires + crate::policy::approvals::KEEP_SECONDS - 1;
+    let last_second = rejected.expires + crate::policy::questions::KEEP_SECONDS - 1;
     assert!(!enforcer.withdraw_rejection(&REQUEST, last_second + 1).unwrap(), "expired");
     assert_eq!(stored(&enforcer, &REQUEST), Some(rejected));
 
     assert!(enforcer.withdraw_rejection(&REQUEST, last_second).unwrap());
-    assert_eq!((enforcer.approval(&REQUEST), stored(&enforcer, &REQUEST)), (None, None));
+    assert_eq!((enforcer.question_with_askers(&REQUEST), stored(&enforcer, &REQUEST)), (None, None));
     assert_eq!(log(&enforcer)[3..], [answer_entry(last_second, "withdraw", "the rejection no longer applies")]);
-    open(&enforcer, REQUEST, Approval { coordinator: OTHER_MEMBER, ..payment(1) });
-    assert_eq!(enforcer.approval(&REQUEST).unwrap().1, [OTHER_MEMBER].into(), "the first asker is forgotten");
+    open(&enforcer, REQUEST, Question { coordinator: OTHER_MEMBER, ..payment(1) });
+    assert_eq!(
+        enforcer.question_with_askers(&REQUEST).unwrap().1,
+        [OTHER_MEMBER].into(),
+        "the first asker is forgotten"
+    );
 }
 
 #[test]
@@ -197,13 +201,20 @@ fn closing_removes_only_the_unanswered_request_for_that_transaction() {
     let answered = enforcer.answer(&OTHER_REQUEST, rejection(), ASKED).unwrap();
     enforcer.close_approval(&[2]).unwrap();
     enforcer.close_approval(&[3]).unwrap();
-    assert_eq!((enforcer.question(&REQUEST), stored(&enforcer, &REQUEST)), (Some(payment(1)), Some(payment(1))));
+    assert_eq!(
+        (enforcer.unanswered_question(&REQUEST), stored(&enforcer, &REQUEST)),
+        (Some(payment(1)), Some(payment(1)))
+    );
 
     enforcer.close_approval(&[1]).unwrap();
-    assert_eq!((enforcer.approval(&REQUEST), stored(&enforcer, &REQUEST)), (None, None));
+    assert_eq!((enforcer.question_with_askers(&REQUEST), stored(&enforcer, &REQUEST)), (None, None));
     assert_eq!(stored(&enforcer, &OTHER_REQUEST), Some(answered));
-    open(&enforcer, REQUEST, Approval { coordinator: OTHER_MEMBER, ..payment(1) });
-    assert_eq!(enforcer.approval(&REQUEST).unwrap().1, [OTHER_MEMBER].into(), "the first asker is forgotten");
+    open(&enforcer, REQUEST, Question { coordinator: OTHER_MEMBER, ..payment(1) });
+    assert_eq!(
+        enforcer.question_with_askers(&REQUEST).unwrap().1,
+        [OTHER_MEMBER].into(),
+        "the first asker is forgotten"
+    );
 }
 
 #[test]
@@ -261,7 +272,7 @@ fn a_gap_in_the_log_fails_the_search() {
     let (enforcer, _dir) = enforcer();
     log_unrelated(&enforcer, 2, ASKED);
     enforcer.db.write(Batch::new().delete(Family::Audit, audit::key(0)), Sync::No).unwrap();
-    assert!(matches!(enforcer.has_signed(&txid(1)), Err(StateError::Guard(..))));
+    assert!(matches!(enforcer.has_signed(&txid(1)), Err(StateError::Enforcer(..))));
 }
 
 #[test]
@@ -273,7 +284,7 @@ fn an_answer_is_stored_with_its_audit_entry_and_can_be_reversed() {
     assert!(matches!(answer(Answer::Approved, EXPIRES), Err(AnswerError::Expired)));
 
     for (given, now) in [(Answer::Approved, EXPIRES - 1), (rejection(), EXPIRES)] {
-        let expected = Approval { answer: Some(given.clone()), expires: now + OPEN_SECONDS, ..payment(1) };
+        let expected = Question { answer: Some(given.clone()), expires: now + OPEN_SECONDS, ..payment(1) };
         assert_eq!(answer(given.clone(), now).unwrap(), expected);
         assert_eq!(stored(&enforcer, &REQUEST), Some(expected));
         assert!(matches!(answer(given, now), Err(AnswerError::Unknown)), "the same answer again");
@@ -286,7 +297,7 @@ fn an_answer_is_stored_with_its_audit_entry_and_can_be_reversed() {
 fn an_answer_does_not_shorten_a_request() {
     let (enforcer, _dir) = enforcer();
     let expires = ASKED + OPEN_SECONDS + 1;
-    open(&enforcer, REQUEST, Approval { expires, ..payment(1) });
+    open(&enforcer, REQUEST, Question { expires, ..payment(1) });
     assert_eq!(enforcer.answer(&REQUEST, Answer::Approved, ASKED).unwrap().expires, expires);
 }
 
@@ -305,7 +316,7 @@ async fn a_distinct_approver_bars_only_approval_by_a_user_who_asked() {
     for (byte, (is_distinct, user, answer, is_accepted)) in (0..).zip(cases) {
         let (request, user) = ([byte; 32], user.map(str::to_owned));
         enforcer.state().policy.as_mut().unwrap().restrictions.approvals.distinct_approver = is_distinct;
-        open(&enforcer, request, Approval { users: Users { asked: asked.clone(), answered: None }, ..payment(byte) });
+        open(&enforcer, request, Question { users: Users { asked: asked.clone(), answered: None }, ..payment(byte) });
         let result = caller::scope(user.clone(), async { enforcer.answer(&request, answer.clone(), ASKED) }).await;
         let row = stored(&enforcer, &request).unwrap();
         if is_accepted {
@@ -324,14 +335,14 @@ async fn a_distinct_approver_bars_only_approval_by_a_user_who_asked() {
 #[test]
 fn an_adopted_answer_keeps_the_rules_that_had_the_same_answer() {
     let (enforcer, _dir) = enforcer();
-    let answered = |rule: &str, answer| Approval { rule: rule.to_owned(), answer: Some(answer), ..payment(1) };
+    let answered = |rule: &str, answer| Question { rule: rule.to_owned(), answer: Some(answer), ..payment(1) };
     for (rule, answer, kept) in [
         ("large", Answer::Approved, "large"),
         ("late", Answer::Approved, "large; late"),
         ("stranger", rejection(), "stranger"),
     ] {
         enforcer.adopt(&REQUEST, &answered(rule, answer.clone()), ASKED).unwrap();
-        assert_eq!(enforcer.approval(&REQUEST), Some((answered(kept, answer.clone()), [].into())));
+        assert_eq!(enforcer.question_with_askers(&REQUEST), Some((answered(kept, answer.clone()), [].into())));
         assert_eq!(stored(&enforcer, &REQUEST), Some(answered(kept, answer)));
     }
     let approval = answer_entry(ASKED, "approve", "");
@@ -342,5 +353,5 @@ fn an_adopted_answer_keeps_the_rules_that_had_the_same_answer() {
 fn a_request_without_an_answer_is_not_adopted() {
     let (enforcer, _dir) = enforcer();
     assert!(matches!(enforcer.adopt(&REQUEST, &payment(1), ASKED), Err(AnswerError::Unknown)));
-    assert_eq!((enforcer.approval(&REQUEST), log(&enforcer)), (None, Vec::new()));
+    assert_eq!((enforcer.question_with_askers(&REQUEST), log(&enforcer)), (None, Vec::new()));
 }

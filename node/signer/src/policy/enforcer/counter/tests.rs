@@ -32,7 +32,7 @@ fn a_damaged_counter_of_any_member_keeps_the_share_closed() {
     for key in [OWN_COUNTER, PEER_COUNTER_PREFIX, REPLACED_COUNTER_PREFIX] {
         let disk = Scratch::new();
         disk.put(key, vec![0xff]);
-        assert!(matches!(disk.try_open(), Err(StateError::Guard(_, GuardError::Fence) | StateError::Row(_))));
+        assert!(matches!(disk.try_open(), Err(StateError::Enforcer(_, EnforcerError::Counter) | StateError::Row(_))));
     }
 }
 

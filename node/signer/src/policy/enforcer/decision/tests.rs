@@ -5,8 +5,8 @@ use tss_wallet::policy::{Action, ApprovalRules, Conditions, Policy, Rule};
 
 use super::*;
 use crate::env::caller;
-use crate::policy::approvals::KEEP_SECONDS;
 use crate::policy::enforcer::scratch::{Scratch, payment};
+use crate::policy::questions::KEEP_SECONDS;
 use crate::schema::approval::{Answer, OPEN_SECONDS};
 use crate::wire::approval::COOKIE_USER;
 use crate::wire::refusal::peer_name;
@@ -40,8 +40,8 @@ fn entry() -> Entry {
     }
 }
 
-fn question() -> Approval {
-    Approval { txid: Some(Txid::all_zeros()), ..Approval::new(ASKER, "", NOW, 60) }
+fn question() -> Question {
+    Question { txid: Some(Txid::all_zeros()), ..Question::new(ASKER, "", NOW, 60) }
 }
 
 struct Member {
@@ -69,12 +69,12 @@ impl Member {
         self.enforcer.set_policy(policy, ApprovalRules { approvers, distinct_approver }.into(), "", NOW).unwrap();
     }
 
-    fn decide(&self, number: u8, who: &Participants) -> Decision {
-        self.enforcer.decide(&payment(number), who, entry(), question()).unwrap()
+    fn decide(&self, number: u8, participants: &Participants) -> Decision {
+        self.enforcer.decide(&payment(number), participants, entry(), question()).unwrap()
     }
 
-    fn release(&self, who: &Participants, now: u64) -> Option<Refusal> {
-        self.enforcer.release(&payment(1), who, now, None).err()
+    fn release(&self, participants: &Participants, now: u64) -> Option<Refusal> {
+        self.enforcer.release(&payment(1), participants, now, None).err()
     }
 
     async fn answer(&self, user: &str, answer: Answer) {
@@ -107,10 +107,10 @@ async fn a_rejection_overrides_a_rule_that_signs() {
 async fn an_approval_covers_the_concerns_that_were_shown_until_it_expires() {
     let member = Member::new(Action::Sign);
     let with = |concern| Participants { concerns: vec![concern], ..plain() };
-    for who in [with(Concern::PaysTwice), with(Concern::TakenOver(THIRD))] {
-        assert_eq!(member.decide(1, &who), ASKS);
+    for participants in [with(Concern::PaysTwice), with(Concern::TakenOver(THIRD))] {
+        assert_eq!(member.decide(1, &participants), ASKS);
         member.answer("ann", Answer::Approved).await;
-        assert_eq!(member.decide(1, &who), SIGN);
+        assert_eq!(member.decide(1, &participants), SIGN);
     }
     assert_eq!(member.release(&with(Concern::PaysTwice), NOW + OPEN_SECONDS), Some(Refusal::NeedsApproval));
     assert_eq!(member.release(&with(Concern::PaysTwice), NOW), None);
@@ -122,7 +122,7 @@ async fn an_approval_covers_the_concerns_that_were_shown_until_it_expires() {
 
 #[test]
 fn a_delegated_request_asks_and_follows_the_stricter_verdict() {
-    let (member, who) = (Member::new(Action::Sign), Participants { origin: THIRD, ..plain() });
+    let (member, participants) = (Member::new(Action::Sign), Participants { origin: THIRD, ..plain() });
     let asks = |rule: &str| Verdict::Ask { rule: rule.to_owned(), why: None };
     let refuses = |rule: &str| Verdict::Refuse(Denial::Rule(rule.to_owned()));
     for (actions, verdict) in [
@@ -132,7 +132,7 @@ fn a_delegated_request_asks_and_follows_the_stricter_verdict() {
         ([Action::Ask, Action::Refuse], refuses("all")),
     ] {
         member.set(actions, &[], false);
-        assert_eq!(member.enforcer.dry_run(&payment(1), &who, NOW), verdict);
+        assert_eq!(member.enforcer.dry_run(&payment(1), &participants, NOW), verdict);
     }
 }
 
@@ -168,8 +168,8 @@ fn a_bounded_number_of_waits_is_remembered() {
 fn required_approvers_differ_from_the_asker_and_from_each_other() {
     let member = Member::new(Action::Sign);
     let both = |one, other| approved_by(&[(ASKER, one), (THIRD, other)]);
-    let asked_by = |user: &str, who| Participants { user: Some(user.to_owned()), ..who };
-    for (who, required, is_distinct) in [
+    let asked_by = |user: &str, participants| Participants { user: Some(user.to_owned()), ..participants };
+    for (participants, required, is_distinct) in [
         (asked_by("clerk", both("ann", "bob")), &[ASKER, THIRD][..], true),
         (both("ann", "ann"), &[ASKER, THIRD], false),
         (both("ann", "ann"), &[THIRD], true),
@@ -181,7 +181,7 @@ fn required_approvers_differ_from_the_asker_and_from_each_other() {
     ] {
         for is_enforced in [false, true] {
             member.set([Action::Sign; 2], required, is_enforced);
-            assert_eq!(member.release(&who, NOW).is_none(), is_distinct || !is_enforced, "{who:?}");
+            assert_eq!(member.release(&participants, NOW).is_none(), is_distinct || !is_enforced, "{participants:?}");
         }
     }
 }
@@ -189,14 +189,16 @@ fn required_approvers_differ_from_the_asker_and_from_each_other() {
 #[tokio::test]
 async fn the_operator_differs_from_the_asker_and_from_the_other_approvers() {
     let member = Member::new(Action::Sign);
-    let approval = |who: &Participants| member.enforcer.approval_for(&payment(1), who, entry(), question()).unwrap();
+    let approval = |participants: &Participants| {
+        member.enforcer.approval_for(&payment(1), participants, entry(), question()).unwrap()
+    };
     assert_eq!(approval(&plain()), Err(ASKS));
     member.answer("ann", Answer::Approved).await;
     assert_eq!(approval(&plain()), Ok(Approved { expires: NOW + OPEN_SECONDS, user: Some("ann".to_owned()) }));
     let published = |user: &str| Participants { other_approvers: Some([user.to_owned()].into()), ..plain() };
     for is_enforced in [false, true] {
         member.set([Action::Ask; 2], &[], is_enforced);
-        for (who, is_distinct) in [
+        for (participants, is_distinct) in [
             (approved_by(&[(ME, "ann"), (THIRD, "bob")]), true),
             (approved_by(&[(THIRD, "ann")]), false),
             (published("bob"), true),
@@ -204,9 +206,9 @@ async fn the_operator_differs_from_the_asker_and_from_the_other_approvers() {
             (Participants { user: Some("ann".to_owned()), ..plain() }, false),
         ] {
             assert_eq!(
-                member.release(&who, NOW),
+                member.release(&participants, NOW),
                 (is_enforced && !is_distinct).then_some(Refusal::NeedsApproval),
-                "{who:?}"
+                "{participants:?}"
             );
         }
         let repeated =

@@ -6,7 +6,7 @@ use bitcoin::Amount;
 use tss_wallet::policy::{CrossScheme, Limit, REGISTERED_DESCRIPTORS};
 
 use super::*;
-use crate::error::state::GuardError;
+use crate::error::state::EnforcerError;
 use crate::policy::enforcer::scratch::Scratch;
 use crate::schema::keys::{
     DELAYED_POLICY, FULL_POLICY, POLICY, RESTRICTED_POLICY, SCHEDULED_FULL_POLICY, SCHEDULED_POLICY,
@@ -247,6 +247,6 @@ fn a_damaged_policy_row_keeps_the_share_closed() {
     for key in [POLICY, RESTRICTED_POLICY, DELAYED_POLICY, SCHEDULED_POLICY, FULL_POLICY, SCHEDULED_FULL_POLICY] {
         let disk = Scratch::new();
         disk.put(key, vec![0xff]);
-        assert!(matches!(disk.try_open(), Err(StateError::Guard(_, GuardError::Policy))));
+        assert!(matches!(disk.try_open(), Err(StateError::Enforcer(_, EnforcerError::Policy))));
     }
 }

@@ -1,4 +1,4 @@
-//! Approval requests that wait for this member's operator, and the operator's answers.
+//! The questions (approval requests) that wait for this member's operator, and the operator's answers.
 //!
 //! Owns their database rows. An answer is bound to the request id, and so to one transaction. It is durable before it
 //! is reported and valid until it expires. The number of open requests is limited, per requester and in total.
@@ -10,8 +10,8 @@ use tss_wallet::store::{Batch, StoreError};
 use tss_wallet::{Family, MemberId, WalletDb};
 
 use crate::env::Instant;
-use crate::error::state::{GuardError, StateError};
-use crate::schema::approval::{Answer, Approval, Concern};
+use crate::error::state::{EnforcerError, StateError};
+use crate::schema::approval::{Answer, Concern, Question};
 use crate::schema::keys::APPROVAL_PREFIX;
 use crate::timeouts::APPROVAL_ABANDONED;
 use crate::wire::consent::Consent;
@@ -64,16 +64,16 @@ pub(crate) struct LastAsked {
 
 /// All approval requests of one wallet.
 #[derive(Debug)]
-pub struct Approvals {
+pub struct Questions {
     /// The questions by request id, answered or not.
-    pub all: BTreeMap<[u8; 32], Approval>,
+    pub all: BTreeMap<[u8; 32], Question>,
     pub(crate) last_asked: BTreeMap<[u8; 32], LastAsked>,
     /// The rejections that each user's latest listing of a request has shown, since process start.
     pub(crate) listed: BTreeMap<([u8; 32], Option<String>), Vec<Concern>>,
     started: Instant,
 }
 
-impl Default for Approvals {
+impl Default for Questions {
     fn default() -> Self {
         Self { all: BTreeMap::new(), last_asked: BTreeMap::new(), listed: BTreeMap::new(), started: Instant::now() }
     }
@@ -93,32 +93,33 @@ pub enum AnswerError {
     OwnRequest(String),
     /// The answer could not be stored.
     #[error(transparent)]
-    Holding(#[from] StateError),
+    Storage(#[from] StateError),
 }
 
 pub(crate) fn row_key(request: &[u8; 32]) -> Vec<u8> {
     [APPROVAL_PREFIX, request.as_slice()].concat()
 }
 
-impl Approvals {
+impl Questions {
     /// Loads every question. An unreadable row is an error, because it may hold a rejection.
     pub fn open(db: &WalletDb) -> Result<Self, OpenError> {
         let mut all = BTreeMap::new();
         for (key, value) in db.rows_with_prefix(Family::Claims, APPROVAL_PREFIX).map_err(OpenError::Store)? {
             let request = key.strip_prefix(APPROVAL_PREFIX).and_then(|key| <[u8; 32]>::try_from(key).ok());
-            let approval = Approval::from_row(&value);
-            let (request, approval) = request.zip(approval).ok_or(OpenError::Damaged)?;
-            all.insert(request, approval);
+            let row = Question::from_row(&value);
+            let (request, row) = request.zip(row).ok_or(OpenError::Damaged)?;
+            all.insert(request, row);
         }
         Ok(Self { all, ..Self::default() })
     }
 
     /// Whether a request is open and not abandoned. Roster requests are not polled, only resubmitted on a retry, so
     /// they never count as abandoned.
-    fn is_wanted(&self, request: &[u8; 32], row: &Approval, now: u64) -> bool {
-        let is_polled = row.txid.is_some() || row.signer.is_some();
+    fn is_wanted(&self, request: &[u8; 32], row: &Question, now: u64) -> bool {
+        let is_polled = row.is_for_signature();
         let last_asked = self.last_asked.get(request).map_or(self.started, |last_asked| last_asked.at);
-        row.answer.is_none() && row.expires > now && (!is_polled || last_asked.elapsed() < APPROVAL_ABANDONED)
+        let is_abandoned = is_polled && last_asked.elapsed() >= APPROVAL_ABANDONED;
+        row.is_open(now) && !is_abandoned
     }
 
     fn is_withdrawn(&self, request: &[u8; 32]) -> bool {
@@ -127,13 +128,13 @@ impl Approvals {
 
     /// The operator's answer, if it is valid at `now`.
     pub fn answer(&self, request: &[u8; 32], now: u64) -> Option<Result<(), String>> {
-        let approval = self.all.get(request).filter(|approval| approval.expires > now)?;
-        approval.answer.as_ref().map(as_result)
+        let row = self.all.get(request).filter(|row| row.expires > now)?;
+        row.answer.as_ref().map(as_result)
     }
 
     /// The state of a request at `now`, as its requester is told.
     pub fn consent(&self, request: &[u8; 32], now: u64) -> Consent {
-        match self.all.get(request).filter(|approval| approval.expires > now).map(|approval| &approval.answer) {
+        match self.all.get(request).filter(|row| row.expires > now).map(|row| &row.answer) {
             None => Consent::NotAsked,
             Some(None) => Consent::Pending,
             Some(Some(Answer::Approved)) => Consent::Approved,
@@ -146,63 +147,88 @@ impl Approvals {
         &mut self,
         batch: &mut Batch,
         request: [u8; 32],
-        mut ask: Approval,
-    ) -> Result<Option<Asked>, GuardError> {
-        let now = ask.asked;
+        mut question: Question,
+    ) -> Result<Option<Asked>, EnforcerError> {
+        let now = question.asked;
+
         // Carry over the concerns already approved, so that each new concern does not reopen the earlier ones.
-        if let Some(agreed) = self.all.get(&request).filter(|_| self.answer(&request, now) == Some(Ok(()))) {
-            ask.rule = format!("{}; agreed before: {}", ask.rule, agreed.rule);
-            ask.cover(agreed.concerns.iter().flatten());
+        if self.answer(&request, now) == Some(Ok(()))
+            && let Some(approved) = self.all.get(&request)
+        {
+            question.rule = format!("{}; agreed before: {}", question.rule, approved.rule);
+            question.cover(approved.concerns.iter().flatten());
         }
+
         let mut askers = self.last_asked.remove(&request).map(|last_asked| last_asked.askers).unwrap_or_default();
-        askers.insert(ask.coordinator);
+        askers.insert(question.coordinator);
         self.last_asked.insert(request, LastAsked { at: Instant::now(), askers });
-        let is_open = |approval: &Approval| approval.answer.is_none() && approval.expires > now;
-        if let Some(known) = self.all.get_mut(&request).filter(|known| is_open(known)) {
-            // Keep the reason that the operator was shown: an approval does not cover a different reason.
-            known.agreed = ask.agreed;
-            // Extend the expiry, so that a first requester with a short timeout cannot shorten it for the others.
-            let has_new_user = known.users.add_asking(ask.users.asked);
-            if known.expires < ask.expires || has_new_user {
-                known.expires = known.expires.max(ask.expires);
-                batch.put(Family::Claims, row_key(&request), known.to_row()?);
+
+        // An open question keeps the reason that the operator was shown: an approval does not cover a different reason.
+        if let Some(open) = self.all.get_mut(&request).filter(|known| known.is_open(now)) {
+            open.agreed = question.agreed;
+            let has_new_user = open.users.add_asking(question.users.asked);
+            if open.expires < question.expires || has_new_user {
+                // A first requester with a short timeout must not shorten the time for the others.
+                open.expires = open.expires.max(question.expires);
+                batch.put(Family::Claims, row_key(&request), open.to_row()?);
             }
-            return Ok(Some(Asked { expires: known.expires, opened: false }));
+            return Ok(Some(Asked { expires: open.expires, opened: false }));
         }
+
+        // The users who asked before must not become distinct approvers when the question is reopened.
         if let Some(earlier) = self.all.get(&request).filter(|earlier| earlier.expires > now) {
-            let latest = std::mem::replace(&mut ask.users.asked, earlier.users.asked.clone());
-            ask.users.add_asking(latest);
+            let latest = std::mem::replace(&mut question.users.asked, earlier.users.asked.clone());
+            question.users.add_asking(latest);
         }
-        let wanted = self.all.iter().filter(|(known, row)| self.is_wanted(known, row, now));
-        let of_asker = wanted.clone().filter(|(_, row)| row.coordinator == ask.coordinator).count();
-        if of_asker >= MAX_OPEN_PER_ASKER || wanted.count() >= MAX_OPEN {
+
+        if self.is_quota_used(question.coordinator, now) {
             self.last_asked.remove(&request);
             return Ok(None);
         }
-        // Evict the requester's oldest abandoned request, so that a flood of requests leaves few rows behind.
-        let is_open = |row: &Approval| row.answer.is_none() && row.expires > now && row.coordinator == ask.coordinator;
-        if self.all.values().filter(|row| is_open(row)).count() >= MAX_OPEN_PER_ASKER {
-            let unwanted = self.all.iter().filter(|(key, row)| is_open(row) && !self.is_wanted(key, row, now));
-            if let Some(key) = unwanted.min_by_key(|(_, row)| row.asked).map(|(key, _)| *key) {
-                self.all.remove(&key);
-                self.last_asked.remove(&key);
-                batch.delete(Family::Claims, row_key(&key));
-            }
-        }
-        // Delete expired requests: unanswered ones at once, answered ones after the retention period.
-        let old = |approval: &Approval| {
-            let retention = if approval.answer.is_some() { KEEP_SECONDS } else { 0 };
-            approval.expires.saturating_add(retention) <= now
-        };
-        for key in self.all.iter().filter(|(_, approval)| old(approval)).map(|(key, _)| *key).collect::<Vec<_>>() {
-            self.all.remove(&key);
-            self.last_asked.remove(&key);
-            batch.delete(Family::Claims, row_key(&key));
-        }
-        batch.put(Family::Claims, row_key(&request), ask.to_row()?);
-        let expires = ask.expires;
-        self.all.insert(request, ask);
+        self.evict_abandoned(batch, question.coordinator, now);
+        self.delete_expired(batch, now);
+
+        batch.put(Family::Claims, row_key(&request), question.to_row()?);
+        let expires = question.expires;
+        self.all.insert(request, question);
         Ok(Some(Asked { expires, opened: true }))
+    }
+
+    fn is_quota_used(&self, asker: MemberId, now: u64) -> bool {
+        let wanted = self.all.iter().filter(|(request, row)| self.is_wanted(request, row, now));
+        let of_asker = wanted.clone().filter(|(_, row)| row.coordinator == asker).count();
+        of_asker >= MAX_OPEN_PER_ASKER || wanted.count() >= MAX_OPEN
+    }
+
+    /// Deletes the oldest abandoned question of an asker that has too many, so that a flood leaves few rows behind.
+    fn evict_abandoned(&mut self, batch: &mut Batch, asker: MemberId, now: u64) {
+        let open = self.all.iter().filter(|(_, row)| row.is_open(now) && row.coordinator == asker);
+        if open.clone().count() < MAX_OPEN_PER_ASKER {
+            return;
+        }
+
+        let abandoned = open.filter(|(request, row)| !self.is_wanted(request, row, now));
+        if let Some((&oldest, _)) = abandoned.min_by_key(|(_, row)| row.asked) {
+            self.delete(batch, &oldest);
+        }
+    }
+
+    /// Unanswered questions go at once. Answers are kept for longer, because they also bear on repeats of their payment.
+    fn delete_expired(&mut self, batch: &mut Batch, now: u64) {
+        let is_due = |row: &Question| {
+            let retention = if row.answer.is_some() { KEEP_SECONDS } else { 0 };
+            row.expires.saturating_add(retention) <= now
+        };
+        let due = Vec::from_iter(self.all.iter().filter(|(_, row)| is_due(row)).map(|(request, _)| *request));
+        for request in due {
+            self.delete(batch, &request);
+        }
+    }
+
+    fn delete(&mut self, batch: &mut Batch, request: &[u8; 32]) {
+        self.all.remove(request);
+        self.last_asked.remove(request);
+        batch.delete(Family::Claims, row_key(request));
     }
 }
 
@@ -213,29 +239,34 @@ fn as_result(answer: &Answer) -> Result<(), String> {
     }
 }
 
-impl Approvals {
+impl Questions {
     /// The open questions that are neither abandoned nor withdrawn.
-    pub fn unanswered(&self, now: u64) -> Vec<([u8; 32], Approval)> {
+    pub fn unanswered(&self, now: u64) -> Vec<([u8; 32], Question)> {
         let open =
             self.all.iter().filter(|(request, row)| self.is_wanted(request, row, now) && !self.is_withdrawn(request));
         open.map(|(request, row)| (*request, row.clone())).collect()
     }
 
     /// The open requests that their askers have stopped repeating, without withdrawing them.
-    pub(crate) fn unpolled(&self, now: u64) -> Vec<([u8; 32], Approval)> {
-        let open = self.all.iter().filter(|(_, row)| row.answer.is_none() && row.expires > now);
+    pub(crate) fn unpolled(&self, now: u64) -> Vec<([u8; 32], Question)> {
+        let open = self.all.iter().filter(|(_, row)| row.is_open(now));
         let silent = open.filter(|(request, row)| !self.is_wanted(request, row, now) && !self.is_withdrawn(request));
         silent.map(|(request, row)| (*request, row.clone())).collect()
     }
 
     /// Looks up the request that an answer applies to. Until the request expires, an approval can be changed to a
     /// rejection and vice versa.
-    pub fn waiting(&self, request: &[u8; 32], answer: &Answer, now: u64) -> Result<&Approval, AnswerError> {
-        let is_new = |row: &&Approval| {
-            let is_other = |known: &Answer| (*known == Answer::Approved) != (*answer == Answer::Approved);
-            row.answer.as_ref().map_or_else(|| !self.is_withdrawn(request), is_other)
+    pub fn waiting(&self, request: &[u8; 32], answer: &Answer, now: u64) -> Result<&Question, AnswerError> {
+        let row = self.all.get(request).ok_or(AnswerError::Unknown)?;
+        let takes_answer = match &row.answer {
+            None => !self.is_withdrawn(request),
+            Some(Answer::Approved) => *answer != Answer::Approved,
+            Some(Answer::Rejected(_)) => *answer == Answer::Approved,
         };
-        let row = self.all.get(request).filter(is_new).ok_or(AnswerError::Unknown)?;
+        if !takes_answer {
+            return Err(AnswerError::Unknown);
+        }
+
         if row.expires <= now { Err(AnswerError::Expired) } else { Ok(row) }
     }
 }
@@ -247,8 +278,8 @@ mod tests {
 
     #[test]
     fn a_yes_can_become_a_no_and_a_no_a_yes() {
-        let (mut approvals, request) = (Approvals::default(), [1; 32]);
-        let question = Approval::new(MemberId([1; 32]), "large", 0, 60);
+        let (mut approvals, request) = (Questions::default(), [1; 32]);
+        let question = Question::new(MemberId([1; 32]), "large", 0, 60);
         approvals.ask(&mut Batch::new(), request, question).unwrap().unwrap();
         let (yes, no) = (Answer::Approved, Answer::Rejected("too much".to_owned()));
         for (given, other) in [(&yes, &no), (&no, &yes)] {
@@ -261,16 +292,16 @@ mod tests {
 
     #[test]
     fn whoever_asks_much_and_waits_for_no_answer_leaves_little_behind() {
-        let mut approvals = Approvals::default();
-        let mut ask = |number: u64, now: u64| {
+        let mut approvals = Questions::default();
+        let mut question = |number: u64, now: u64| {
             let mut request = [0; 32];
             request[..8].copy_from_slice(&number.to_be_bytes());
-            let question = Approval::new(MemberId([1; 32]), "large", now, 1);
+            let question = Question::new(MemberId([1; 32]), "large", now, 1);
             approvals.ask(&mut Batch::new(), request, question).unwrap().map(|_| approvals.all.len())
         };
         let most = MAX_OPEN_PER_ASKER as u64;
         for second in 0..10 {
-            let opened: Vec<_> = (0..=most).filter_map(|number| ask(second * 1_000 + number, second)).collect();
+            let opened: Vec<_> = (0..=most).filter_map(|number| question(second * 1_000 + number, second)).collect();
             assert_eq!((opened.len(), opened.last().copied()), (MAX_OPEN_PER_ASKER, Some(MAX_OPEN_PER_ASKER)));
         }
     }

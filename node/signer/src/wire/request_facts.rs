@@ -1,4 +1,4 @@
-//! The replicated facts that tell the course of a request: what was asked, what the operators answered, and how it ended.
+//! The replicated facts about a request: what was asked, what the operators answered, and how it ended.
 //!
 //! All have the topic `REQUEST`. A subject is a prefix and an id.
 
@@ -45,7 +45,7 @@ pub const MAX_REASON: usize = 2_000;
 
 /// What a member has asked for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Matter {
+pub enum RequestKind {
     /// Signatures for a transaction.
     Payment {
         /// Its unsigned txid.
@@ -55,13 +55,13 @@ pub enum Matter {
         /// Its fee, if that is known.
         fee: Option<Amount>,
     },
-    /// Both name the epoch that the approvals are bound to.
+    /// New shares in place of those of this epoch, to which the approvals are bound.
     Refresh(Epoch),
     /// A change from this epoch to this roster.
     Reshare(Epoch, Roster),
     /// A new share for a member that lacks a usable one.
     Repair,
-    /// With the id of its approval request.
+    /// A key import, with the id of its approval request.
     Import([u8; 32]),
 }
 
@@ -95,8 +95,8 @@ pub enum Ending {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ask {
     /// What the author wants.
-    pub matter: Matter,
-    /// Unix times, by the author's clock.
+    pub kind: RequestKind,
+    /// When the request was made, in Unix time by the author's clock.
     pub asked: u64,
     /// The deadline, in Unix time.
     pub expires: u64,
@@ -271,11 +271,11 @@ pub struct HandedRejection {
 /// A blocking call whose caller has gone without the result.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CutOffCall {
-    /// The name of the wallet that pays, and the member that was called.
+    /// The name of the wallet that pays.
     pub wallet: String,
     /// The member that was called.
     pub member: MemberId,
-    /// The digest of its invoice, and the hash of its other arguments if that is known.
+    /// The digest of its invoice.
     pub invoice: [u8; 32],
     /// The hash of its other arguments, if that is known.
     pub arguments: Option<[u8; 32]>,
