@@ -116,33 +116,37 @@ fn call_error(Explained { error, cause, .. }: Explained) -> CallError {
     CallError { code: error.code, message: error.message, kind, data }
 }
 
-pub struct Backend(pub Gateway, pub cosigners::Names, pub Arc<People>);
+pub struct Backend {
+    pub gateway: Gateway,
+    pub names: cosigners::Names,
+    pub people: Arc<People>,
+}
 
 #[async_trait]
 impl Node for Backend {
     fn admits(&self, client: IpAddr) -> bool {
-        self.0.admits(client)
+        self.gateway.admits(client)
     }
 
     fn check_password(&self, user: &str, password: &str) -> bool {
-        self.0.check_password(user, password)
+        self.gateway.check_password(user, password)
     }
 
     fn may_call(&self, user: &str, method: &str) -> bool {
-        self.0.may_call(user, method)
+        self.gateway.may_call(user, method)
     }
 
     fn limiting_roles(&self, user: &str) -> Option<String> {
-        self.0.limiting_roles(user)
+        self.gateway.limiting_roles(user)
     }
 
     fn methods(&self) -> Vec<&'static str> {
-        self.0.methods()
+        self.gateway.methods()
     }
 
     async fn call(&self, user: &str, wallet: Option<&str>, method: &str, params: &str) -> Result<String, CallError> {
         let result = self
-            .0
+            .gateway
             .call_explained(user, wallet, method, params)
             .await
             .ok_or_else(|| CallError::forbidden(user, method))?;
@@ -150,7 +154,7 @@ impl Node for Backend {
     }
 
     fn people(&self) -> &People {
-        &self.2
+        &self.people
     }
 
     fn guard(&self, method: &str) -> Guard {
@@ -168,11 +172,11 @@ impl Node for Backend {
         method: &str,
         params: &str,
     ) -> Result<String, CallError> {
-        self.0.call_as_person(person, wallet, method, params).await.map_err(call_error)
+        self.gateway.call_as_person(person, wallet, method, params).await.map_err(call_error)
     }
 
     async fn log_access(&self, user: &str, outcome: &'static str, detail: &str) {
-        self.0.log_access(user, outcome, detail).await;
+        self.gateway.log_access(user, outcome, detail).await;
     }
 
     fn fingerprint(&self, peer_id: &str) -> Option<String> {
@@ -180,11 +184,11 @@ impl Node for Backend {
     }
 
     fn name(&self, peer_id: &str) -> Option<String> {
-        self.1.label(&peer_id.parse().ok()?)
+        self.names.label(&peer_id.parse().ok()?)
     }
 
     fn name_clashes(&self, peer_id: &str) -> bool {
-        self.name(peer_id).is_some_and(|name| match self.1.lookup(&name) {
+        self.name(peer_id).is_some_and(|name| match self.names.lookup(&name) {
             Lookup::Member(peer) | Lookup::Announced(peer) => peer.to_string() != peer_id,
             _ => true,
         })

@@ -14,7 +14,7 @@ use tempfile::TempDir;
 
 const DEADLINE: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(25);
-/// The browser resolves no name and reaches nothing but loopback.
+/// The browser resolves no name but `localhost`, and reaches nothing but loopback.
 const FLAGS: &[&str] = &[
     "--headless",
     "--remote-debugging-pipe",
@@ -28,7 +28,7 @@ const FLAGS: &[&str] = &[
     "--disable-component-update",
     "--disable-extensions",
     "--disable-sync",
-    "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
+    "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE localhost",
     // Every tab runs at full speed.
     "--disable-background-timer-throttling",
     "--disable-renderer-backgrounding",
@@ -47,6 +47,9 @@ pub struct Browser {
 
 /// The DevTools session of one tab.
 pub struct Tab(Value);
+
+/// A virtual security key, which belongs to one tab.
+pub struct Authenticator(Value);
 
 impl Browser {
     pub fn start() -> Self {
@@ -122,6 +125,31 @@ impl Browser {
         self.command(Some(&tab), "Security.setIgnoreCertificateErrors", json!({"ignore": true}));
         self.command(Some(&tab), "Page.navigate", json!({"url": url}));
         tab
+    }
+
+    /// Loads another page in a tab.
+    pub fn go(&mut self, tab: &Tab, url: &str) {
+        self.evaluate(tab, "window.leaving = true");
+        self.command(Some(tab), "Page.navigate", json!({"url": url}));
+        self.until(tab, "true");
+    }
+
+    /// Plugs in a security key that verifies its user, and is touched whenever it asks.
+    pub fn add_authenticator(&mut self, tab: &Tab) -> Authenticator {
+        self.command(Some(tab), "Emulation.setFocusEmulationEnabled", json!({"enabled": true}));
+        self.command(Some(tab), "WebAuthn.enable", json!({}));
+        let options =
+            json!({"protocol": "ctap2", "transport": "usb", "hasUserVerification": true, "isUserVerified": true});
+        let added = self.command(Some(tab), "WebAuthn.addVirtualAuthenticator", json!({"options": options}));
+        Authenticator(added["result"]["authenticatorId"].clone())
+    }
+
+    /// Sends a command of the DevTools domain `WebAuthn` about a security key, and returns its result.
+    pub fn control(&mut self, tab: &Tab, key: &Authenticator, method: &str, mut params: Value) -> Value {
+        params["authenticatorId"] = key.0.clone();
+        let mut reply = self.command(Some(tab), &format!("WebAuthn.{method}"), params);
+        assert!(reply["error"].is_null(), "{reply}");
+        reply["result"].take()
     }
 
     pub fn close(&mut self, tab: Tab) {

@@ -14,6 +14,7 @@ mod office;
 mod one_wallet;
 mod operator;
 mod peer_text;
+mod people;
 mod policy_form;
 mod reach;
 mod reasons;

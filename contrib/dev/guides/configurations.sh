@@ -37,7 +37,7 @@ holds tor .listening getcosignerinfo
 stop tor
 
 {
-    block access rpcrole=ann rpcauth=ann:… "$(rpcauth ann)" rpcauth=bob:… "$(rpcauth bob)" rpcauth=carol:… "$(rpcauth carol)"
+    block access rpcrole=ann rpcauth=ann:… "$(rpcauth ann)" rpcauth=bob:… "$(rpcauth bob)"
     block monitoring rpcwhitelist= rpcauth=prometheus:… "$(rpcauth prometheus)"
     block monitoring zmqpubpendingapproval
     block monitoring webhooktext= '<your topic>' topic
@@ -60,5 +60,6 @@ prints https://treasury.example.com:8443/ cli tls -ui
 stop tls
 
 block access ui=1 | node proxied main
+prints https://treasury.example.com/login/invitation/ on proxied run access inviteperson
 prints 'Log in' curl --silent --header 'Host: treasury.example.com' http://127.0.0.1:8337/
 stop proxied

@@ -231,7 +231,8 @@ impl Node {
     fn start_console(&self, args: &Args, runtime: &Runtime, names: cosigners::Names) -> Result<(), String> {
         let server = self.server.as_ref();
         let server = server.map(|(threads, server)| {
-            (console::Backend(server.gateway(), names, self.open_people(args, server)), threads.handle().clone())
+            let people = self.open_people(args, server);
+            (console::Backend { gateway: server.gateway(), names, people }, threads.handle().clone())
         });
         runtime.block_on(self.console.open(server, self.regtest.options().console_implied))
     }

@@ -50,7 +50,7 @@ impl Switch {
     pub async fn open(&self, server: Option<(Backend, Handle)>, is_implied: bool) -> Result<(), String> {
         let mut state = self.state.lock().await;
         if let Some((backend, threads)) = server {
-            self.people.get_or_init(|| backend.2.clone());
+            self.people.get_or_init(|| backend.people.clone());
             *state = State::Off(Server { backend: Arc::new(backend), threads });
         }
         match is_wanted(&self.args) {

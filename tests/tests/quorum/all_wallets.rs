@@ -294,12 +294,14 @@ fn one_command_on_each_machine_replaces_a_member_in_both_wallets() {
     let folder = tempfile::tempdir().unwrap();
     assert_eq!(setup.answer(SAME_WALLET, "y").matches("Wallet fingerprint: ").count(), 2);
     setup.answer("Policy [1]", "");
+    setup.answer("Do different people run the members?", "y");
     setup.answer("New passphrase", PASSPHRASE);
     setup.answer("Repeat it", PASSPHRASE);
     setup.answer(PUBLIC_KEY, "");
     setup.answer("Folder on the node's machine", folder.path().to_str().unwrap());
     setup.answer("Use the previous wallet's policy and passphrase?", "y");
     setup.answer("Folder on the node's machine", folder.path().to_str().unwrap());
+    setup.answer("Your name (Enter skips this)", "");
     assert_eq!(setup.expect("Set-up is complete.").matches("[x]").count(), 10);
     for wallet in WALLETS {
         assert_eq!(

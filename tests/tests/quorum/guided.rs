@@ -141,10 +141,12 @@ fn three_operators_set_up_a_signet_wallet_and_replace_a_lost_disk() {
     setups[2].answer("Most BTC in one payment", "0,0,2");
     assert!(setups[2].answer("Most BTC in one payment", "0,02").contains("is not an amount"));
     setups[2].answer("Most BTC in a day", "");
+    setups[2].answer("Do different people run the members?", "y");
     for (setup, name) in setups.iter_mut().zip(NAMES) {
         set_passphrase(setup, &format!("secret of {name}"));
     }
     assert_eq!(nodes[2].call("getsigningpolicy", json!([]))["policy"]["rules"][0]["max_amount"], json!(0.02));
+    assert_eq!(nodes[2].call("getsigningpolicy", json!([]))["policy"]["one_approval_per_user"], true);
     // A template refuses cross-scheme signatures. A file is set as it is, and -quorum then advises the field.
     assert_eq!(nodes[2].call("getsigningpolicy", json!([]))["policy"]["cross_scheme"], json!(false));
     assert_eq!(nodes[2].call("getsigningpolicy", json!([]))["policy"]["messages"], json!(true));
@@ -170,8 +172,11 @@ fn three_operators_set_up_a_signet_wallet_and_replace_a_lost_disk() {
     setups[2].answer("Passphrase (Enter leaves it locked)", "wrong");
     setups[2].answer("Passphrase (Enter leaves it locked)", "secret of bob");
     setups[2].answer(PUBLIC_KEY, "");
-    for mut setup in setups {
+    for (mut setup, is_first_run) in setups.into_iter().zip([true, true, false]) {
         back_up(&mut setup, backups.path());
+        if is_first_run {
+            setup.answer("Your name (Enter skips this)", "");
+        }
         completes(setup);
     }
     until_true("all are ready", DEADLINE, || printed(&nodes[1], &["-quorum"]).contains("3 ready: it can sign"));
@@ -208,6 +213,10 @@ fn three_operators_set_up_a_signet_wallet_and_replace_a_lost_disk() {
     setup.expect("is backed up in");
     setup.answer("Turn the console on?", "y");
     setup.expect("This link logs you in once: http://127.0.0.1:");
+    setup.answer("Your name (Enter skips this)", "__cookie__");
+    assert!(setup.answer("Your name (Enter skips this)", "Carol").contains("Enter a name"));
+    setup.expect("create your passkey: http://localhost:");
+    assert_eq!(nodes[2].call("listpeople", json!([]))["people"][0]["roles"], json!(["administrator"]));
     assert!(offline.recover("--words-file words carol").contains("The share is good"));
     assert!(!setup.screen().contains("Approve the"), "{}", setup.screen());
     completes(setup);
@@ -297,7 +306,9 @@ fn two_operators_agree_on_a_fallback_key_and_save_its_instructions() {
     assert!(bob.answer(SAME_WALLET, "y").contains(KEY));
     bob.answer("Policy [1]", "");
     bob.answer("Sign renewals without asking", "y");
+    bob.answer("Do different people run the members?", "n");
     bob.answer("New passphrase", "");
+    assert_eq!(nodes[1].call("getsigningpolicy", json!([]))["policy"].get("one_approval_per_user"), None);
     let rules = nodes[1].call("getsigningpolicy", json!([]))["policy"]["rules"].take();
     assert_eq!((&rules[0]["fee_budget"]["seconds"], &rules[1]["action"]), (&json!(2_592_000), &json!("ask")));
     bob.answer(PUBLIC_KEY, "");

@@ -16,8 +16,9 @@ use super::{DEADLINE, INSTANT_RELAY, address, mine};
 /// Each user is named after its role.
 const ROLES: [&str; 4] = ["viewer", "payer", "approver", "administrator"];
 /// The `rpcauth` hash of the password `bitcoin`.
-const HASH: &str = "6dd184e5e69271fdd69103464630014f$eb3d7ce67c4d1ff3564270519b03b636c0291012692a5fa3dd1d2075daedd07b";
-const FORBIDDEN: i64 = -32001;
+pub const HASH: &str =
+    "6dd184e5e69271fdd69103464630014f$eb3d7ce67c4d1ff3564270519b03b636c0291012692a5fa3dd1d2075daedd07b";
+pub const FORBIDDEN: i64 = -32001;
 
 /// How the names of the methods that change nothing begin.
 const READING: &str = "analyze combine compare convert createconsolelink createmultisig createpsbt createrawtransaction \
@@ -47,10 +48,22 @@ fn client(node: &Daemon, role: &str) -> RpcClient {
     RpcClient::new(([127, 0, 0, 1], node.rpc_port()).into(), &format!("{role}:bitcoin"))
 }
 
-fn check_every_method(node: &Daemon) {
+pub fn all_methods(node: &Daemon) -> Vec<String> {
     let help = node.call("help", json!([]));
     let listed = help.as_str().unwrap().lines().filter_map(|line| line.split_whitespace().next());
-    let methods: BTreeSet<&str> = listed.filter(|word| *word != "==").chain(words(HIDDEN)).collect();
+    listed.filter(|word| *word != "==").chain(words(HIDDEN)).map(str::to_owned).collect()
+}
+
+/// The console's paths that need a login and have this handler, `get` or `post`.
+pub fn routes(handler: &str) -> Vec<&'static str> {
+    let all = include_str!("../../../node/console/src/pages.rs").split(".route(").skip(1);
+    let fitting = all.filter(|route| route.split(';').next().unwrap().contains(&format!("{handler}(")));
+    fitting.map(|route| route.split('"').nth(1).unwrap()).filter(|path| !path.starts_with("/login")).collect()
+}
+
+fn check_every_method(node: &Daemon) {
+    let methods = all_methods(node);
+    let methods: BTreeSet<&str> = methods.iter().map(String::as_str).collect();
     let [viewer, payer, approver, administrator] = ROLES.map(|role| {
         // With too many arguments, an allowed method only returns its help.
         let is_allowed = |method: &&str| match client(node, role).fail(method, json!(vec![0; 40])).code {
@@ -79,7 +92,7 @@ fn check_every_method(node: &Daemon) {
 }
 
 /// The texts between each `start` and the next of `ends`.
-fn after<'a>(text: &'a str, start: &'a str, ends: &'a [char]) -> impl Iterator<Item = &'a str> {
+pub fn after<'a>(text: &'a str, start: &'a str, ends: &'a [char]) -> impl Iterator<Item = &'a str> {
     text.split(start).skip(1).map(move |rest| rest.split(ends).next().unwrap())
 }
 
@@ -111,9 +124,7 @@ fn check_every_page(console: &Https, role: &str, own_forms: &str) {
     assert!(visited.contains("/policy") && get("/setup").starts_with("HTTP/1.1 403"));
 
     let form = format!("csrf={}", after(&get("/"), "name=\"csrf\" value=\"", &['"']).next().unwrap());
-    let routes = include_str!("../../../node/console/src/pages.rs").split(".route(").skip(1);
-    let posts = routes.filter(|route| route.contains("post(")).map(|route| route.split('"').nth(1).unwrap());
-    let beyond: Vec<&str> = posts.filter(|path| *path != "/login" && !allowed.contains(path)).collect();
+    let beyond: Vec<&str> = routes("post").into_iter().filter(|path| !allowed.contains(path)).collect();
     assert!(beyond.contains(&"/share/backup"), "{beyond:?}");
     for path in beyond {
         let reply = console.request(&format!("POST {path}"), &cookie, &form).unwrap();
@@ -121,7 +132,7 @@ fn check_every_page(console: &Https, role: &str, own_forms: &str) {
     }
 }
 
-fn pending(node: &Daemon) -> Value {
+pub fn pending(node: &Daemon) -> Value {
     until("a request waits", DEADLINE, || node.call("listpendingapprovals", json!([])).get(0).cloned())
 }
 

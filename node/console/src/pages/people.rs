@@ -1,6 +1,7 @@
 //! This member's people: inviting them, changing their roles and removing them.
 
 use axum::response::Response;
+use bitcoin::hex::DisplayHex as _;
 use keyless_api::people::{Invitation, PeopleList, Person, Removal, Role};
 use maud::{Markup, html};
 use serde_json::json;
@@ -51,7 +52,8 @@ fn row(page: &Page, person: &Person) -> Markup {
     let question =
         format!("Remove {}? Their logins, passkeys and unused approvals on this member end at once.", person.name);
     html! {
-        tr {
+        // The ID keeps an open form with its person when a live update moves the rows.
+        tr id={ "person-" (person.name.as_bytes().as_hex()) } {
             td { strong { bdi { (person.name) } } }
             td { (person.roles.join(", ")) }
             td {
@@ -113,7 +115,8 @@ fn invitation_form(page: &Page) -> Markup {
             small { "Spell a person's name the same on every member, and give different people different names." }
         }
         (role_fields(|role| page.outcome.fields.find("name").is_some() && !page.typed(role).is_empty()))
-        details { summary.muted { "Has this person lost all passkeys?" }
+        fieldset {
+            legend { "If this person has lost all passkeys" }
             label.choice { input type="checkbox" name="replace"; "Replace them, and end the person's logins" }
         }
         button.primary { "Create an invitation" }

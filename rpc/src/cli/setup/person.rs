@@ -9,7 +9,7 @@ use crate::json::Value;
 
 /// Asks, unless the member has people or cannot list them.
 pub fn offer(node: &Node<'_>) -> Result<(), CliError> {
-    let Ok(listed) = node.attempt("listpeople", Value::Null)? else { return Ok(()) };
+    let Ok(Ok(listed)) = node.attempt("listpeople", Value::Null) else { return Ok(()) };
     if !decode::<PeopleList>("listpeople", &listed)?.people.is_empty() {
         return Ok(());
     }

@@ -176,7 +176,7 @@ warnings! {
         => "Ask that operator to confirm the member's policy" [];
     PasswordCanApprove = "password_can_approve", Warning:
         "This member has people with passkeys, but a password can still approve."
-        => "Remove that user from the configuration, or limit it with rpcrole, and restart" [];
+        => "Remove the RPC users that can approve, or limit them with rpcrole, and restart" [];
 }
 
 impl WarningKind {

@@ -8,12 +8,14 @@ use keyless_rpc::wallet::backend::{RequestState, SendNote, WalletHandle};
 use keyless_sim::assert_cause;
 use keyless_sim::cluster::{Cluster, payment};
 use keyless_wallet::errors::ApprovalError;
+use serde_json::json;
 use tokio::time::sleep;
 use tss_wallet::policy::{Action, ApprovalRules, Policy};
 
 use crate::approvals::pending_payments::nobody;
 use crate::approvals::required::{A_WHILE, approvers_of_large};
 use crate::approvals::resumed_payments::{LARGE, agreed, crash_and_start};
+use crate::policy::controls::call;
 use crate::policy::enforcement::{funded, rule, strict, wait_for_approval_request};
 use crate::reshare::missed_membership_change::name;
 
@@ -104,4 +106,28 @@ async fn an_own_approval_from_before_the_setting_or_on_a_member_without_it_does_
     assert!(reason.contains("by another user than \"ann\""), "{reason}");
     assert_eq!(cluster.chain.mempool_len(), 0);
     cluster.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn one_owner_approves_on_two_members_only_without_one_approval_per_user() {
+    for counts_once in [false, true] {
+        let (cluster, wallets) = funded().await;
+        let rule = json!({"name": "all", "action": "ask", "approvals": [name(&cluster, 0), name(&cluster, 1)]});
+        let policy = json!({"one_approval_per_user": counts_once, "max_tip_age": null, "test_acceptance": false, "rules": [rule]});
+        for index in [1, 2] {
+            call(&cluster, index, "setsigningpolicy", json!([policy])).await;
+        }
+        pay_as("ann", &wallets[0]).await;
+        assert!(approve_as("ann", &wallets[1]).await);
+
+        // The member that pays lacks the setting, so it takes her second approval.
+        assert!(approve_as("ann", &wallets[0]).await);
+        if counts_once {
+            sleep(A_WHILE).await;
+            assert_eq!(cluster.chain.mempool_len(), 0);
+            assert!(approve_as("ben", &wallets[1]).await, "the request is open again");
+        }
+        agreed(&cluster, RequestState::Paid).await;
+        cluster.shutdown().await;
+    }
 }

@@ -24,7 +24,7 @@ fn client(cluster: &Cluster, member: usize, user: &str) -> Client {
     Client::new(&cluster.nodes[member].manager, &cluster.chain, user)
 }
 
-async fn call(cluster: &Cluster, member: usize, method: &str, params: Value) -> Value {
+pub(crate) async fn call(cluster: &Cluster, member: usize, method: &str, params: Value) -> Value {
     client(cluster, member, "admin").call(method, params).await.unwrap()
 }
 
