@@ -7,7 +7,9 @@
 //! A share may be in the memory of its own member, and nowhere else in plain.
 //!
 //! One member has a passphrase, which is looked for in files and answers alone: a thread's stack may still have it.
+//! Every member runs with `-backupkey`, and its backup folder is searched too.
 
+mod backups;
 mod imported;
 mod process;
 
@@ -32,6 +34,8 @@ use serde_json::json;
 use tss_wallet::PartyIndex;
 use tss_wallet::keys::GroupKey;
 use tss_wallet::wallet::keychain::AddressType;
+
+use self::backups::Backups;
 
 const WALLET: &str = "w";
 const CANARY: &str = "label-to-be-found-7f3a90";
@@ -208,7 +212,9 @@ fn forgotten_after_a_refresh(quorum: &Quorum, secrets: &Needles) {
 
 #[test]
 fn the_group_secret_is_in_no_store_log_answer_or_memory() {
-    let quorum = Quorum::start(2, 3, Discovery::Static);
+    let mut quorum = Quorum::configured(2, 3, Discovery::Static);
+    let mut backups = Backups::configure(&mut quorum);
+    let mut quorum = quorum.started();
 
     // While the keys are made: kept until it is known what to look for.
     let maker = quorum.members[0].rpc();
@@ -222,6 +228,7 @@ fn the_group_secret_is_in_no_store_log_answer_or_memory() {
     let during = snapshot(&quorum);
     making.join().unwrap().unwrap();
     quorum.wait_wallet(WALLET);
+    backups.await_epoch(&quorum, 0);
 
     let store = |member: &Daemon| stores::open(member, &member.net_dir().join("wallets").join(WALLET));
     let opened: Vec<Opened> = quorum.members.iter().map(store).collect();
@@ -308,12 +315,16 @@ fn the_group_secret_is_in_no_store_log_answer_or_memory() {
     }
     check_memory("at the end", &snapshot(&quorum), true);
     forgotten_after_a_refresh(&quorum, &secrets);
+    backups.await_epoch(&quorum, 1);
 
     // Every file: stores, logs, indexes, cookies, configuration.
     secrets.add("passphrase", PASSPHRASE.as_bytes().to_vec());
-    let mut quorum = quorum;
     for member in &mut quorum.members {
         member.stop();
+    }
+    // The key file does not open the share of member 0, which has the passphrase.
+    for (m, member) in quorum.members.iter().enumerate().skip(1) {
+        secrets.add_shares(&format!("refreshed member {m}"), &store(member));
     }
     canary.add("group key", public.ecdsa.public_key.serialize().to_vec());
     for (m, member) in quorum.members.iter().enumerate() {
@@ -328,4 +339,8 @@ fn the_group_secret_is_in_no_store_log_answer_or_memory() {
         }
         assert!(public_things.iter().any(|name| name == "group key"), "the search reads the stores of member {m}");
     }
+
+    // An encrypted backup hides even the labels and public keys.
+    backups.assert_free_of(&secrets);
+    backups.assert_free_of(&canary);
 }
