@@ -76,6 +76,7 @@ mod fallback {
 mod keygen {
     pub mod inconsistent_outcome;
     pub mod invitations;
+    pub mod low_degree;
     pub mod simultaneous;
 }
 
