@@ -15,6 +15,7 @@
 //! | [`cells`] | every fault in every round of every ceremony, and what must hold |
 //! | [`two`] | two faulty members of five |
 //! | [`equivocation`] | two broadcasts in the place of one, also among five and seven |
+//! | [`degree`] | keys that fewer members than the threshold could use |
 //! | [`exponent`] | a dealer that does not know what it deals |
 //! | [`imports`] | imported keys from epoch to epoch, and wrong dealings of them |
 //! | [`misdealt`] | a dealer with an error in its memory |
@@ -26,6 +27,7 @@
 pub(crate) mod by_hand;
 mod cells;
 mod ceremonies;
+mod degree;
 mod equivocation;
 mod exponent;
 mod faults;

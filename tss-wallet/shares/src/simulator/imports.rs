@@ -41,7 +41,7 @@ fn params(old: &Shares, dealers: &[u8], members: &[u8]) -> RedealParams {
     }
 }
 
-fn start(old: &Shares, dealers: &[u8], members: &[u8], keys: &[u8]) -> Started<Redeal> {
+pub fn start(old: &Shares, dealers: &[u8], members: &[u8], keys: &[u8]) -> Started<Redeal> {
     let params = params(old, dealers, members);
     let imports = RedealImports::new(&params, Arc::clone(old[&1].imported()), Some(&request(keys))).unwrap();
     let start = |seed: u8| {
