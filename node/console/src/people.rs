@@ -1,4 +1,4 @@
-//! The node's list of people, with their roles, passkeys and invitations (ADR 46). No backup contains it.
+//! The node's list of people, with their roles, passkeys and invitations (ADR 45). No backup contains it.
 
 mod stored;
 

@@ -28,6 +28,7 @@ pub mod embedded;
 pub mod env;
 pub mod error;
 #[cfg(test)]
+#[allow(clippy::disallowed_methods, reason = "the samples are made without the gate")]
 mod golden;
 pub mod older_members;
 pub mod protocol;

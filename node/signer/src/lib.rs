@@ -115,6 +115,7 @@
 //! | [`records`] | what the members have published about requests |
 //! | [`gate`] | the decision on a request, and its permit |
 //! | [`machine`] | the signing machines |
+//! | `misuse` | the tests that a way around the gate does not compile |
 #![forbid(unsafe_code)]
 #![deny(missing_docs)]
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::panic))]
@@ -124,6 +125,8 @@ pub mod error;
 pub mod gate;
 pub mod lifecycle;
 pub mod machine;
+#[cfg(doctest)]
+mod misuse;
 pub mod node;
 pub mod policy;
 pub mod records;

@@ -1,4 +1,4 @@
-//! The people who log in to a node's web console with passkeys (ADR 46), and the roles that they share with RPC users.
+//! The people who log in to a node's web console with passkeys (ADR 45), and the roles that they share with RPC users.
 
 use std::collections::BTreeSet;
 

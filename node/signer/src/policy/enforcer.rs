@@ -163,8 +163,8 @@ impl PolicyEnforcer {
         }
 
         let questions = Questions::open(&db).map_err(|error| match error {
-            crate::policy::questions::OpenError::Store(error) => StateError::Store(error),
-            crate::policy::questions::OpenError::Damaged => damaged(EnforcerError::Question),
+            crate::policy::questions::LoadError::Store(error) => StateError::Store(error),
+            crate::policy::questions::LoadError::Damaged => damaged(EnforcerError::Question),
         })?;
         let counter = Self::open_counter(&db)?;
         let synced_count = counter.count();

@@ -45,7 +45,7 @@ pub enum OperatorReply {
 }
 
 /// Why the stored approval requests could not be read.
-pub enum OpenError {
+pub enum LoadError {
     /// The database has failed.
     Store(StoreError),
     /// A row does not decode.
@@ -102,12 +102,12 @@ pub(crate) fn row_key(request: &[u8; 32]) -> Vec<u8> {
 
 impl Questions {
     /// Loads every question. An unreadable row is an error, because it may hold a rejection.
-    pub fn open(db: &WalletDb) -> Result<Self, OpenError> {
+    pub fn open(db: &WalletDb) -> Result<Self, LoadError> {
         let mut all = BTreeMap::new();
-        for (key, value) in db.rows_with_prefix(Family::Claims, APPROVAL_PREFIX).map_err(OpenError::Store)? {
+        for (key, value) in db.rows_with_prefix(Family::Claims, APPROVAL_PREFIX).map_err(LoadError::Store)? {
             let request = key.strip_prefix(APPROVAL_PREFIX).and_then(|key| <[u8; 32]>::try_from(key).ok());
             let row = Question::from_row(&value);
-            let (request, row) = request.zip(row).ok_or(OpenError::Damaged)?;
+            let (request, row) = request.zip(row).ok_or(LoadError::Damaged)?;
             all.insert(request, row);
         }
         Ok(Self { all, ..Self::default() })

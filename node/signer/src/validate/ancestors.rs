@@ -34,8 +34,11 @@ impl Coordinator<'_> {
     /// What it has relayed, or else what any member has reported as the wallet's. Such a fact begins with the transaction.
     pub(super) fn transaction(&self, txid: &Txid) -> Option<Transaction> {
         self.signer.relayed().get(&self.member, txid).or_else(|| {
-            let report = self.signer.replica().versions(Topic::TRANSACTION, txid.as_ref()).ok()?.pop()?;
-            deserialize(&postcard::from_bytes::<Blob>(&report.value?).ok()?.0).ok()
+            let reports = self.signer.replica().versions(Topic::TRANSACTION, txid.as_ref()).ok()?;
+            let decode = |value: Vec<u8>| deserialize(&postcard::from_bytes::<Blob>(&value).ok()?.0).ok();
+            // One member's false report must not hide another's true one.
+            let mut reported = reports.into_iter().filter_map(|report| decode(report.value?));
+            reported.find(|tx: &Transaction| tx.compute_txid() == *txid)
         })
     }
 }

@@ -1,6 +1,5 @@
 //! Key import: consent, and that every later epoch, restart and backup has the imported keys.
 
-use keyless_sim::theft::ShareOnDisk;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -74,10 +73,9 @@ pub async fn import(cluster: &Cluster, index: usize, keys: &[u16]) -> Result<(),
 
 /// Whether a node is unlocked and has a share of exactly these keys, with their records in this order.
 fn holds(cluster: &Cluster, index: usize, keys: &[u16]) -> bool {
-    let share =
-        cluster.nodes[index].manager.cosigner().unwrap().state_by_name("w").and_then(|state| state.stolen_share());
-    share.is_some_and(|share| {
-        let imported = share.imported();
+    let state = cluster.nodes[index].manager.cosigner().unwrap().state_by_name("w");
+    state.filter(|state| !state.is_locked()).is_some_and(|state| {
+        let imported = state.imported();
         imported.keys().len() == keys.len()
             && keys.iter().all(|number| imported.contains(&public_key(*number)))
             && imported.records() == request(keys).1
