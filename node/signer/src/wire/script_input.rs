@@ -2,9 +2,7 @@
 
 use bitcoin::TapLeafHash;
 use serde::{Deserialize, Serialize};
-use tss_wallet::keys::{KeyRef, Scheme};
-
-use crate::wire::subject::InputKey;
+use tss_wallet::keys::KeyRef;
 
 /// One signature that an input is claimed to need.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -17,17 +15,6 @@ pub struct ScriptInput {
     pub path: SpendPath,
     /// The sighash type byte; 0 is the taproot default.
     pub sighash: u8,
-}
-
-impl From<InputKey> for ScriptInput {
-    /// The key signs by the scheme of its address type.
-    fn from(InputKey { input, key, sighash }: InputKey) -> Self {
-        let path = match Scheme::of(key.chain.address_type) {
-            Scheme::Ecdsa => SpendPath::Ecdsa,
-            Scheme::Schnorr => SpendPath::TaprootKey,
-        };
-        Self { input, key: KeyRef::Generated(key), path, sighash }
-    }
 }
 
 /// Where in the spent script the key signs. The scripts are in the input of the request's PSBT.

@@ -1,11 +1,11 @@
 //! What a request asks to sign.
 
 use serde::{Deserialize, Serialize};
-use tss_wallet::keys::ImportedKeyRef;
+use tss_wallet::keys::{ImportedKeyRef, KeyRef, Scheme};
 use tss_wallet::wallet::keychain::KeyId;
 
 use crate::wire::blob::{Blob, few};
-use crate::wire::script_input::ScriptInput;
+use crate::wire::script_input::{ScriptInput, SpendPath};
 
 /// The key that a transaction input is claimed to belong to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -84,5 +84,16 @@ impl Subject {
             Self::Transaction { psbt, .. } | Self::Scripts { psbt, .. } => Some(&psbt.0),
             Self::Message { .. } | Self::ImportedKeyMessage { .. } => None,
         }
+    }
+}
+
+impl From<InputKey> for ScriptInput {
+    /// The key signs by the scheme of its address type.
+    fn from(InputKey { input, key, sighash }: InputKey) -> Self {
+        let path = match Scheme::of(key.chain.address_type) {
+            Scheme::Ecdsa => SpendPath::Ecdsa,
+            Scheme::Schnorr => SpendPath::TaprootKey,
+        };
+        Self { input, key: KeyRef::Generated(key), path, sighash }
     }
 }
