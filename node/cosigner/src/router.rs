@@ -247,7 +247,7 @@ impl Router {
                 cx.shares
                     .get(&header.wallet)
                     .iter()
-                    .for_each(|share_state| share_state.enforcer().withdraw_approval(&request, &from));
+                    .for_each(|share_state| share_state.enforcer().note_asker_withdrew(&request, &from));
             }
             Message::Finished(transaction) => {
                 // Handling may wait for the transaction's parents, so allow one per member at a time.

@@ -8,13 +8,15 @@
 //! ## 1. The request is checked
 //!
 //! The co-signer passes the whole transaction or message, never a hash, to [`Checked::new`](validate::checked::Checked::new).
-//! That computes the hashes to sign, the fee and the request id from this member's own keys, chain and mempool. It refuses unless:
+//! That computes the hashes to sign, the fee and the request id from this member's own keys, chain and mempool. A coin that this
+//! node lacks is taken from verified ancestors or from the PSBT, and the policy learns which are unproven. It refuses unless:
 //!
 //! - the request decodes, is within the size limits, and names no coin or signature twice;
 //! - no stated coin contradicts this node's view of it, or its parent transaction;
 //! - each key is the wallet's, and appears in a script that its coin commits to;
 //! - each sighash type is valid, and `SIGHASH_SINGLE` has its output;
-//! - each output that is to count as change has a script which this member derives itself. All other outputs are payments;
+//! - each output that is to count as change has a script which this member derives itself, on the change branch and near
+//!   the mark. If a registered descriptor's coin is spent, only that descriptor's change counts. All other outputs are payments;
 //! - a BIP322 proof commits to its text, and can move no coin.
 //!
 //! ## 2. The gate decides
@@ -22,31 +24,39 @@
 //! [`gate::decide`] turns the checked request into a [`Permit`](gate::Permit). It requires, in this order:
 //!
 //! 1. **The idempotency key**, if it is new to this wallet, was not used in a predecessor or successor.
-//! 2. **The share is current.** It is not rolled back, held as a standby, or restored and still unconfirmed.
+//! 2. **The share is current.** It is not rolled back, held as a standby, restored and still unconfirmed, or restored by force
+//!    and awaiting its operator.
 //! 3. **The policy admits the keys:** a key that signs by the other scheme, and the descriptor whose change was recognized.
 //! 4. **The rollback check is done.** Since the start, t−1 peers have reported this member's signing counter. Embedded members
 //!    skip this.
 //! 5. **The mempool would accept the transaction,** if the policy has `test_acceptance`. [`validate::mempool`] has the exceptions.
 //! 6. **The request stands** (`gate/rules.rs`). It was checked for this wallet and member. This member, the coordinator and the
 //!    origin are neither suspended here nor removed, and the origin is in the roster. This operator has not rejected the request,
-//!    the wallet is not frozen, and the request is neither withdrawn nor expired.
+//!    the wallet is not frozen, and the origin's record does not show it as withdrawn or expired. A rejection refuses one request id
+//!    until its question expires, and otherwise raises a concern.
 //! 7. **A policy exists and does not refuse** (`policy/enforcer/decision.rs`). [`tss_wallet::policy`] has its rules and limits. It
 //!    judges a delegated request as the coordinator's and as the origin's. Outputs to a retired wallet's successor count like
-//!    change ([`gate::successor`]). Only regtest has a policy by default.
+//!    change, after the loosening delay and on the conditions in [`gate::successor`]. A proof is judged as a message; without
+//!    `test_acceptance` it may pass as a transaction instead. Only regtest has a policy by default.
 //! 8. **This operator has approved,** if the policy asks for that, the request is delegated, or there is a
-//!    [`Concern`](schema::approval::Concern). The approval has not expired, covers every concern, and comes from a distinct user
+//!    [`Concern`](schema::approval::Concern): an objection of the policy, a rejection of the same payment, an unconfirmed policy,
+//!    a request taken over, or a possible second payment. The approval has not expired, covers every concern, and comes from a distinct user
 //!    where the policy needs one.
 //! 9. **Each other member that the policy names has signed an approval** of this request id, which has not expired. That member is
 //!    not excluded, has neither rejected the request nor suspended its origin, and has a distinct user where the policy needs one.
 //!
-//! A request that waits for an approval is refused, and its coordinator asks again. A permit reserves its amount in the limits.
+//! A request that waits for an approval is refused, and its coordinator asks again. Users are compared by name, so an answer or
+//! a request without a name is distinct from all. A permit reserves its amount against the same coordinator's other requests. Against
+//! other coordinators' requests it counts from its release, so that one member cannot use up a limit by asking.
 //!
 //! ## 3. A machine signs
 //!
 //! A [`machine`] consumes the permit, and signs only that permit's hashes. It requires:
 //!
 //! - an unlocked share. This member's own call may [finish](machine::KeptUnlocked) with the share that it began with;
-//! - if another member has chosen the signers, that none of them is suspended here or removed;
+//! - if another member has chosen the signers, that none of them is suspended here or removed when the attempt starts. The last
+//!   check looks only at the coordinator, the origin and the approvers, since a further signer cannot change what is signed;
+//! - exactly t signers, no more items than a session takes, and an ECDSA protocol that the share allows;
 //! - for ECDSA, that no signer is banned, at every step and again when a reply is queued;
 //! - for one-round Schnorr signing, unused nonces that were issued to this coordinator. They are consumed whatever follows.
 //!
@@ -57,32 +67,41 @@
 //! 1. The wallet watches the change addresses, within the coordinator's quota.
 //! 2. For another member's request, the wallet is still held and unlocked, and its current roster has the coordinator.
 //! 3. The gate's conditions 2, 3 and 5 still hold.
-//! 4. Under an idempotency key, the transaction is the one signed last, or shares a coin with all earlier ones. Condition 1 holds.
+//! 4. Under an idempotency key, the transaction is the one signed last, or shares with all earlier ones a coin that this node
+//!    knows and that the wallet spends alone. Condition 1 holds.
 //! 5. Conditions 6 to 9 still hold, given all that was signed meanwhile.
 //! 6. The decision, the charge against the limits and the idempotency key are durable. A failed write refuses the request.
 //!
-//! Then the signing counter is queued for the peers, and the machine yields the partial signature.
+//! Then the signing counter is queued for the peers, and the machine yields the partial signature. Each attempt runs the last check
+//! again. An attempt with both schemes runs it twice, so a refusal can follow its Schnorr part.
 //!
 //! # What is left to the co-signer and the rest of the node
 //!
 //! - **Further refusals.** Drivers limit sessions, match epochs and reserve coins. They veto a signature whose coin is taken or
 //!   whose request has ended. None of this can allow what the steps above refuse.
 //! - **The choice of signers** for an attempt that this member coordinates.
+//! - **One signer for each wallet.** The co-signer opens it once, and gives new requests only to the current epoch's.
 //! - **Consent to ceremonies.** A reshare deals this share to its new holders, and needs no permit ([`share::ceremony`]).
 //! - **The transport.** It authenticates the coordinator, and encrypts the ceremonies' messages.
 //! - **Operators' authentication.** The signer obeys any caller that sets a policy, answers a question, lifts a freeze, a
-//!   suspension or a ban, or names a backup's recovery key. It takes the user's name from [`env::caller`].
+//!   suspension or a ban, retires a wallet from a given time, or stores an approval that was given before the wallet existed here.
+//!   Naming a backup's recovery key exports the share to that key's owner. The user's name comes from [`env::caller`].
 //! - **Evidence from peers.** The co-signer verifies and passes on facts, freezes, counters and proofs of later epochs. It also
-//!   ends a standby's hold, and confirms a restored share. A published record that is missing or unreadable stops no signature.
+//!   ends a standby's hold or a rollback, records removals, and confirms a restored share.
+//!   A published record that is missing or unreadable stops no signature.
 //! - **True answers** from [`Node`](node::Node), [`Chain`](env::Chain) and [`Replica`](state::replica::Replica), and leaving the
 //!   signer's rows alone. All crates share one process and one database.
+//! - **Not going around this crate.** With the key file or the passphrase, any crate could open the share through `tss_wallet`, whose
+//!   functions are released. Each `clippy.toml` of the daemon bars them, as well as `PolicyEnforcer::set_policy` and
+//!   `SignedApproval::new`, which serve tests. These bars and the types stop mistakes, not hostile code.
 //!
 //! # Terms
 //!
 //! - **Co-signer:** the crate that talks to the other members. Its *drivers* carry the machines' messages.
 //! - **Coordinator:** the member that collects the partial signatures. The **origin**, or *asker*, is the member on which the
 //!   request was made. The two differ if the origin has *delegated* the request.
-//! - **Request id:** the hash of the wallet, what is signed, unusual sighash types and the idempotency key. Answers are bound to it.
+//! - **Request id:** the hash of the wallet, the txid or message, unusual sighash types, the idempotency key and the number of the
+//!   repeat. It does not say which inputs are signed. Answers are bound to it.
 //! - **Question:** a request as it is stored for this member's operator, with the answer. A **concern** is a reason for a question
 //!   other than a policy rule. A **signed approval** proves an answer to other members.
 //! - **Enforcer:** the owner of the policy, its record of spends, the questions, the signing counter and the audit log.
@@ -92,6 +111,8 @@
 //! - **Epoch:** one dealing of the shares. Its *roster* is its members and threshold.
 //! - **Excluded:** *suspended* by this operator, or *removed* by a later epoch. A **ban** stops only ECDSA with one member.
 //! - **Treasury:** a wallet with its *relatives*: the predecessors that were retired for it, and its successors.
+//! - **Embedded** members all run in one process, for testing. A **standby** is a member that is usually switched off.
+//! - **Scheme:** ECDSA or Schnorr. A wallet has one group key for each, and a script may ask a key to sign by the other.
 //! - **Loose:** signed with a sighash type that lets others change the transaction.
 //! - **Mark:** the high-water mark of an address chain, which is its first index that is not *leased* to a member.
 //!

@@ -39,7 +39,7 @@ pub trait Node {
     /// Makes a wallet watch these addresses.
     fn watch(&self, wallet: WalletId, addresses: &[LeaseRange]);
 
-    /// Whether a member's release can collect signed approvals.
+    /// Whether a member's version can collect signed approvals.
     fn collects_approvals(&self, member: &MemberId) -> bool;
 
     /// Tells the operator that a request has begun to wait for an answer.

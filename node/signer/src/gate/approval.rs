@@ -28,6 +28,10 @@ pub fn approve(
     let entry = audit_entry(node, signer, requester, checked);
     let log = |refusal: &Refusal| log_refusal(signer, entry.clone(), refusal);
 
+    // A stale disk may hold an approval that the operator has since taken back.
+    signer.check_confirmed().inspect_err(log)?;
+    signer.check_up_to_date().inspect_err(log)?;
+
     let input = policy_input(node, signer, requester.coordinator, checked);
     signer.enforcer().check_schemes(checked.cross_scheme_input).inspect_err(log)?;
     let mut participants = rules::pass(node, signer, requester, checked, &input).inspect_err(log)?;

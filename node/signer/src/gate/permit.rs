@@ -28,7 +28,7 @@ use crate::wire::refusal::{Refusal, peer_name};
 /// The gate's permission to sign one checked request with one share. A signing machine consumes it.
 ///
 /// It owns its request and its signer, and no function takes either of them beside a permit. While it lives, the request counts
-/// against the policy's limits. After a partial signature has left, the request counts for good.
+/// against the policy's limits. After a partial signature has left, the request counts until it leaves each limit's window.
 pub struct Permit {
     signer: Arc<EpochSigner>,
     requester: Requester,
@@ -176,15 +176,18 @@ impl Permit {
     async fn check_and_record(&self, node: &dyn Node) -> Result<(), Refusal> {
         let Self { signer, checked, .. } = self;
         self.watch_change(node)?;
-        self.check_current_epoch(node)?;
+        self.check_open_to_coordinator(node)?;
         check_share_may_sign(signer, checked)?;
 
         let is_mempool_unchanged = self.accepted_at.is_some_and(|state| node.chain().mempool_state() == Some(state));
         if signer.enforcer().wants_acceptance() && !is_mempool_unchanged {
             acceptable(node.chain(), checked).await?;
+            // That test may wait for a parent, and is the only wait in the last check.
+            self.check_open_to_coordinator(node)?;
+            check_share_may_sign(signer, checked)?;
         }
 
-        // The key comes before the policy, so that nothing is counted or logged as signed for a request that the key refuses.
+        // The idempotency key comes before the policy, so that nothing is counted or logged as signed for a request that the key refuses.
         let _one_keyed_payment_at_a_time = checked.idempotency.is_some().then(|| node.idempotency_lock().lock());
         idempotency::check_consistent(signer, checked)?;
         idempotency::check_key_unused(node, signer, checked)?;
@@ -213,7 +216,7 @@ impl Permit {
     }
 
     /// Refuses another member's request if the wallet was locked or closed since, or a new epoch has dropped that member.
-    fn check_current_epoch(&self, node: &dyn Node) -> Result<(), Refusal> {
+    fn check_open_to_coordinator(&self, node: &dyn Node) -> Result<(), Refusal> {
         let coordinator = self.coordinator();
         // As in bitcoind, this node's own payment completes if it began while the wallet was unlocked.
         if coordinator == self.signer.member() {
@@ -256,7 +259,7 @@ impl Permit {
 }
 
 impl AuditTrail {
-    /// The entry which says that a partial signature has left.
+    /// The entry which says that a partial signature has left. Its outcome is called "share", for signature share.
     fn release_entry(&self, time: u64) -> Option<Entry> {
         if self.is_silent_repeat {
             return None;

@@ -18,9 +18,10 @@ pub(super) fn refusal_for(node: &dyn Node, signer: &EpochSigner, input: &PolicyI
             Refusal::Policy(signer.enforcer().explained(denial, input, is_for_operator))
         }
         Decision::Crowded => Refusal::TooManyApprovals,
-        Decision::Awaits(members) => Refusal::AwaitsApproval(members),
+        Decision::AwaitsMembers(members) => Refusal::AwaitsApproval(members),
+        // No caller passes these. If one did, the request would still be refused.
         Decision::Sign { .. } | Decision::Repeated => Refusal::NeedsApproval,
-        Decision::Wait(asked) => {
+        Decision::AsksOperator(asked) => {
             // The request is retried every few moments, so announce it only when it is first opened.
             if asked.opened {
                 node.notify_operator(signer, &input.request);

@@ -14,9 +14,9 @@
 //! | 4 | The wallet is frozen. | refuses | Coins leave during an emergency stop. |
 //! | 5 | The origin has withdrawn the request, or it has expired. | refuses | A payment is made after its payer gave it up, and perhaps paid another way. |
 //! | 6 | An approver is suspended or removed, or has since rejected the request or suspended its origin. | drops that approval | A stolen or retracted approval authorizes the payment. |
-//! | 7 | An operator has rejected one of its rows, in any request of the treasury. | asks | The rejected payment is sent again, and a rule signs it. |
+//! | 7 | An operator has rejected one of its recipients with that amount, in any request of the treasury. | asks | The rejected payment is sent again, and a rule signs it. |
 //! | 8 | This member has lost recent changes, and its policy is unconfirmed. | asks | An older, looser policy signs. |
-//! | 9 | The first asker has withdrawn the request, or is suspended or removed. | asks | Another member pays with the approval that the first asker got. |
+//! | 9 | The coordinator that first raised the question here has withdrawn the request, or is suspended or removed. | asks | Another member pays with the approval that the first one got. |
 //! | 10 | A transaction that goes to the operator does not conflict with every version of its payment. | asks, with a warning | Two versions confirm, and the recipient is paid twice. |
 
 use std::collections::BTreeSet;
@@ -96,16 +96,16 @@ pub(super) fn pass(
     participants.concerns.extend(policy_concern(signer));
 
     // Rule 9.
-    let first_asker = signer.enforcer().stored_question(request).map(|question| question.coordinator);
-    if let Some(asker) = first_asker {
-        let is_excluded = !participants.eligible.contains(&asker);
-        if is_excluded || withdrawal(signer, request, &asker, now).is_some() {
-            participants.concerns.push(Concern::TakenOver(asker));
+    let first_coordinator = signer.enforcer().stored_question(request).map(|question| question.coordinator);
+    if let Some(first) = first_coordinator {
+        let is_excluded = !participants.eligible.contains(&first);
+        if is_excluded || withdrawal(signer, request, &first, now).is_some() {
+            participants.concerns.push(Concern::TakenOver(first));
         }
     }
 
     // Rule 10, only where the operator decides: a policy rule that signs by itself would sign a second payment too.
-    if first_asker.is_some() || signer.enforcer().asks_operator(input, &participants) {
+    if first_coordinator.is_some() || signer.enforcer().asks_operator(input, &participants) {
         note_second_payment(node, signer, checked, &mut participants);
     }
     Ok(participants)
@@ -270,7 +270,7 @@ fn standing_rejections(
     standing
 }
 
-/// Every payment has a co-signer, which asks about each rejection. The coordinator may have no operator, so it asks only if its
+/// Every payment has a second signer, which asks about each rejection. The coordinator may have no operator, so it asks only if its
 /// operator has given the rejection, or was asked about the rejected request and has no approval of it that still counts.
 fn binds_coordinator(node: &dyn Node, signer: &EpochSigner, rejection: &Rejection) -> bool {
     if rejection.answer.member == signer.member() {

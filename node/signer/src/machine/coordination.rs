@@ -15,7 +15,7 @@ use crate::state::epoch::EpochSigner;
 use crate::wire::refusal::Refusal;
 
 /// Keeps the share usable for one call. As in bitcoind, a call that began to sign while the wallet was unlocked finishes even if
-/// the wallet is locked between its attempts, or between the parts of a large transaction.
+/// the wallet is locked between its attempts, or between the parts of a large transaction. The driver drops this with the call.
 #[derive(Default)]
 pub struct KeptUnlocked(RefCell<Option<Arc<KeyShare>>>);
 
@@ -75,15 +75,24 @@ impl<'a> Coordination<'a> {
 
     /// Starts an attempt in several rounds. Also returns the first round's messages, which contain no part of a signature.
     pub fn rounds(&self, attempt: &Attempt, mode: EcdsaMode) -> Result<(Rounds<'a>, Vec<Outgoing>), MachineError> {
-        let share = self.unlocked.share(self.permit.signer())?;
+        let share = self.share()?;
         Ok(Rounds::start(self.node, Arc::clone(&self.permit), share, attempt, mode)?)
     }
 
     /// Starts one-round signing with the members that answer first.
     pub fn roast(&self) -> Result<RoastCoordinator<'_>, MachineError> {
-        let share = self.unlocked.share(self.permit.signer())?;
+        let share = self.share()?;
         let roast = Roast::for_any_key(share, self.permit.checked().items.clone())?;
         Ok(RoastCoordinator { node: self.node, permit: &self.permit, roast })
+    }
+
+    /// Another member's request must go through the machines that check its choice of signers.
+    fn share(&self) -> Result<Arc<KeyShare>, Refusal> {
+        let signer = self.permit.signer();
+        if self.permit.coordinator() != signer.member() {
+            return Err(Refusal::NotASigner);
+        }
+        self.unlocked.share(signer)
     }
 
     /// What the audit log has of the request.

@@ -12,7 +12,7 @@ use crate::machine::{Attempt, MachineError, commit_unless_vetoed};
 use crate::node::Node;
 use crate::wire::refusal::Refusal;
 
-/// A signing session whose last round needs the last check.
+/// A signing session in which each round with a partial signature needs the last check. With both schemes there are two.
 pub struct Rounds<'a> {
     node: &'a dyn Node,
     permit: Arc<Permit>,
@@ -23,12 +23,23 @@ pub struct Rounds<'a> {
     longest_step: Duration,
 }
 
-/// The messages that answer one message. Only [`Rounds::send`] opens them.
+/// The messages that answer one message. Only [`Self::send`] opens them.
 #[must_use]
-pub struct Reply {
+pub struct Reply<'a> {
+    pairs: &'a Pairs<WalletBans<'a>>,
     messages: Vec<Outgoing>,
     /// Whether they contain this member's partial signature, which is then durably recorded.
     pub has_partial_signature: bool,
+}
+
+impl Reply<'_> {
+    /// Hands the messages to `queue` under the pairs' locks, unless a pair is banned. `None` if there are no messages.
+    pub fn send<T>(self, queue: impl FnOnce(Vec<Outgoing>) -> T) -> Result<Option<T>, SignError> {
+        if self.messages.is_empty() {
+            return Ok(None);
+        }
+        self.pairs.send_unless_banned(|| Some(queue(self.messages)))
+    }
 }
 
 impl<'a> Rounds<'a> {
@@ -65,14 +76,14 @@ impl<'a> Rounds<'a> {
         from: PartyIndex,
         body: &[u8],
         veto: impl AsyncFnOnce() -> Result<(), Veto>,
-    ) -> Result<Reply, MachineError<Veto>> {
+    ) -> Result<Reply<'_>, MachineError<Veto>> {
         let session = self.session.as_mut().ok_or_else(|| Refusal::Aborted("the attempt is over".to_owned()))?;
         let began = Instant::now();
         let result = self.pairs.receive(session, from, body);
         self.longest_step = self.longest_step.max(began.elapsed());
 
         if !session.gives_share() {
-            return Ok(Reply { messages: result?, has_partial_signature: false });
+            return Ok(Reply { pairs: &self.pairs, messages: result?, has_partial_signature: false });
         }
 
         // Before looking at the result: a ban by another session fails a step that has computed the partial signature.
@@ -80,15 +91,7 @@ impl<'a> Rounds<'a> {
         let messages = result?;
         commit_unless_vetoed(self.node, &self.permit, veto).await?;
         self.session = withheld;
-        Ok(Reply { messages, has_partial_signature: true })
-    }
-
-    /// Hands a reply's messages to `queue` under the pairs' locks, unless a pair is banned. `None` if there are no messages.
-    pub fn send<T>(&self, reply: Reply, queue: impl FnOnce(Vec<Outgoing>) -> T) -> Result<Option<T>, SignError> {
-        if reply.messages.is_empty() {
-            return Ok(None);
-        }
-        self.pairs.send_unless_banned(|| Some(queue(reply.messages)))
+        Ok(Reply { pairs: &self.pairs, messages, has_partial_signature: true })
     }
 
     /// Fails if another session has banned one of the signers meanwhile. This lets a driver stop waiting; every step checks too.

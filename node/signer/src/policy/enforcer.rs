@@ -62,9 +62,9 @@ pub enum Decision {
         logged: bool,
     },
     /// Wait for operator approval.
-    Wait(Asked),
+    AsksOperator(Asked),
     /// Wait for the signed approvals of these other members.
-    Awaits(Vec<MemberId>),
+    AwaitsMembers(Vec<MemberId>),
     /// Operator approval is needed, but the coordinator has too many open approval requests.
     Crowded,
     /// Sign a request that was signed and logged before. The audit log only counts this repetition.
@@ -129,7 +129,7 @@ pub fn spend_key(request: &[u8; 32]) -> Vec<u8> {
 
 impl fmt::Debug for PolicyEnforcer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Guard({})", self.db.path().display())
+        write!(f, "PolicyEnforcer({})", self.db.path().display())
     }
 }
 

@@ -106,7 +106,7 @@ impl Record {
         let is_own = signer.index_of(&self.asker) == Some(signer.me());
         if self.state.is_waiting()
             && !is_own
-            && let Some(ending) = veto(self.asker, signer, &self.id)
+            && let Some(ending) = ending_by_rejection(self.asker, signer, &self.id)
         {
             self.state.apply(Event::End(ending));
             self.changed = answers(signer, &self.id).last().map_or(self.changed, |answer| answer.time);
@@ -223,7 +223,7 @@ pub fn rejection_event(signer: &EpochSigner, request: &[u8; 32]) -> Event {
 }
 
 /// The ending of a request that its asker's own operator has rejected, or so many others that too few are left to sign.
-pub fn veto(asker: MemberId, signer: &EpochSigner, request: &[u8; 32]) -> Option<Ending> {
+pub fn ending_by_rejection(asker: MemberId, signer: &EpochSigner, request: &[u8; 32]) -> Option<Ending> {
     let rejections = heeded_rejections(signer, request);
     let is_rejected_by_asker = rejections.iter().any(|answer| answer.member == asker);
     let are_too_few_left = signer.members().len() < rejections.len() + usize::from(signer.threshold());

@@ -80,7 +80,7 @@ impl OwnCounter {
     }
 
     /// Clears the state that a new epoch has made obsolete. Returns true if a rollback was cleared.
-    pub fn open(&mut self, epoch: Epoch) -> bool {
+    pub(crate) fn enter_epoch(&mut self, epoch: Epoch) -> bool {
         if self.forced.take_if(|forced| *forced < epoch).is_some() {
             self.outlives = None;
         }
@@ -90,21 +90,21 @@ impl OwnCounter {
     /// Records that a member from a later epoch exists. This disables a force-restored share, regardless of what this
     /// member signed in that epoch.
     pub(crate) fn see_later(&mut self, epoch: Epoch, later: Epoch) {
-        if self.is_restored(epoch) {
+        if self.is_forced_unapproved(epoch) {
             self.behind = self.behind.max(Some(CounterValue { epoch: later, count: 0, run: 0 }));
         }
     }
 
     /// Whether the share of `epoch` was force-restored and is not yet approved to continue. After that approval, and
     /// for any other share, being disabled means a rollback.
-    pub(crate) fn is_restored(&self, epoch: Epoch) -> bool {
+    pub(crate) fn is_forced_unapproved(&self, epoch: Epoch) -> bool {
         self.forced == Some(epoch) && self.outlives.is_none()
     }
 
     /// Lets the share of `epoch` continue despite later epochs up to `outlives`. A force-restored share that those
     /// epochs disabled is enabled again. A rolled-back share stays disabled and can only be used for dealing.
     pub(crate) fn resume(&mut self, epoch: Epoch, outlives: Epoch) {
-        if self.is_restored(epoch) {
+        if self.is_forced_unapproved(epoch) {
             self.behind = self.behind.filter(|known| known.epoch <= epoch || known.epoch > outlives);
         }
         self.forced = Some(epoch);
@@ -136,12 +136,14 @@ mod tests {
         assert!(counter.compare(reached(1, 6), now) && counter.is_rolled_back(now));
         assert!(!counter.compare(reached(1, 7), now), "once");
         assert!(!counter.compare(reached(1, 5), now) && counter.is_rolled_back(now), "no other mark opens it");
-        assert!(!counter.open(now));
+        assert!(!counter.enter_epoch(now));
         counter = counter.next();
         assert_eq!((counter.count(), counter.is_rolled_back(now)), (6, true));
         // A share that was dealt before the rollback and is found again does not count as new.
-        assert!(!counter.compare(reached(2, 8), now) && counter.is_rolled_back(Epoch(2)) && !counter.open(Epoch(2)));
-        assert!(!counter.is_rolled_back(Epoch(3)) && counter.open(Epoch(3)) && !counter.open(Epoch(3)));
+        assert!(
+            !counter.compare(reached(2, 8), now) && counter.is_rolled_back(Epoch(2)) && !counter.enter_epoch(Epoch(2))
+        );
+        assert!(!counter.is_rolled_back(Epoch(3)) && counter.enter_epoch(Epoch(3)) && !counter.enter_epoch(Epoch(3)));
         assert!(!counter.compare(reached(2, 8), Epoch(3)), "an old mark shuts nobody again");
     }
 
@@ -186,7 +188,7 @@ mod tests {
         assert!(set_back.compare(reached(502, 1), Epoch(1)));
         set_back.resume(Epoch(1), Epoch(502));
         assert!(set_back.is_rolled_back(Epoch(1)), "what it signed in that epoch is forgotten");
-        assert!(!counter.open(Epoch(502)) && counter.forced.is_none() && counter.outlives.is_none());
+        assert!(!counter.enter_epoch(Epoch(502)) && counter.forced.is_none() && counter.outlives.is_none());
         assert!(counter.compare(reached(502, 6), Epoch(502)));
     }
 
@@ -199,7 +201,7 @@ mod tests {
             counter.resume(Epoch(1), Epoch(outlives));
             assert!(counter.is_rolled_back(Epoch(1)) && counter.outlives == Some(Epoch(outlives)));
         }
-        assert!(counter.open(Epoch(504)) && !counter.is_rolled_back(Epoch(504)) && counter.outlives.is_none());
+        assert!(counter.enter_epoch(Epoch(504)) && !counter.is_rolled_back(Epoch(504)) && counter.outlives.is_none());
     }
 
     #[test]

@@ -14,7 +14,8 @@ use crate::error::state::StateError;
 use crate::share::key::SealingKey;
 use crate::share::nonces::{NonceIssuer, Nonces};
 
-/// The only kind of sealed secret whose plaintext leaves this crate. The kind is authenticated, so a share cannot pass for it.
+/// Apart from the identity, the only kind of sealed secret whose plaintext leaves this crate.
+/// The kind is authenticated, so a share cannot pass for it.
 const WAITING_IMPORT: &str = "waiting import v1";
 
 /// The in-memory state of the key share.
@@ -41,7 +42,8 @@ fn wrong_passphrase(error: ShareStoreError) -> Result<bool, StateError> {
     }
 }
 
-/// The secrets of one epoch: the key share and the nonces made from it. Locking the share erases both from memory.
+/// The secrets of one epoch: the key share and the nonces made from it. Locking the share erases both from memory, but a
+/// machine or handle that holds the share keeps it until it is dropped.
 pub struct SealedShare {
     store: ShareStore,
     db: Arc<WalletDb>,

@@ -110,7 +110,15 @@ impl EpochSigner {
     }
 
     /// The state of the next epoch, whose share is already stored. It must take effect even if the disk has failed since.
+    ///
+    /// This signer keeps its share for the requests that are under way, until it is dropped.
+    ///
+    /// # Panics
+    /// If the share is another wallet's or member's, which would put it under this wallet's policy.
     pub fn renewed(&self, CertifiedShare(share): CertifiedShare) -> Self {
+        assert_eq!(share.public().wallet, self.wallet(), "the next share is of the same wallet");
+        assert_eq!(share.public().roster.member(share.me()), Some(&self.member()), "the next share is this member's");
+
         let public = Arc::clone(share.public());
         let imported = Arc::clone(share.imported());
         let me = share.me();
@@ -163,7 +171,7 @@ impl EpochSigner {
         *self.has_full_degree.get_or_init(|| self.public.has_full_degree(&self.imported))
     }
 
-    /// Whether the share needs its passphrase before it can be used.
+    /// Whether the share is out of memory: it awaits its passphrase, or was erased.
     pub fn is_locked(&self) -> bool {
         self.share().is_none()
     }
@@ -189,6 +197,8 @@ impl EpochSigner {
     }
 
     /// Refuses until t−1 peers have reported this member's signing counter since the start. Only they can reveal a rollback.
+    ///
+    /// With this member they make t, which are online whenever anything can be signed. A rollback that none of them saw is missed.
     pub fn check_compared(&self) -> Result<(), Refusal> {
         let needed = usize::from(self.threshold()).saturating_sub(1);
         if self.enforcer().comparisons() >= needed {
@@ -384,7 +394,7 @@ impl EpochSigner {
             return Err(Refusal::NeedsOperator);
         }
 
-        // Before the rollback, because a rolled-back member may still deal.
+        // Callers let a member that is only rolled back deal for its repair, so the hold must be reported first.
         if self.standby.is_held() {
             return Err(Refusal::NotCompared);
         }

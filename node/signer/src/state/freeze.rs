@@ -71,7 +71,8 @@ impl Freezes {
     /// Puts a freeze in force. Returns false if it, or a later one of its author, is already known.
     pub fn obey(&self, author: MemberId, freeze: Freeze, relay: MemberId) -> bool {
         let is_new = self.change(|record| {
-            // Only a local freeze can have the last number, and it holds even if an earlier release has stored that number.
+            // The co-signer drops a peer's freeze with so high a number, so the last number is a local freeze's. That must hold even
+            // if an earlier version has stored the number.
             let is_new = freeze.number > record.latest(&author) || freeze.number == u64::MAX;
             if is_new {
                 record.obeyed.insert(author, ObeyedFreeze { freeze, is_lifted: false });

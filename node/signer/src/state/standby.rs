@@ -26,7 +26,7 @@ impl Standby {
     }
 
     /// Ends the hold. The caller has checked the confirmations and the reported suspensions.
-    pub fn release(&self) {
+    pub fn end_hold(&self) {
         *self.0.lock() = None;
     }
 

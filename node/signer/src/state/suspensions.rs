@@ -1,5 +1,6 @@
 //! Members suspended by operators. Only the local operator's suspensions are enforced. Those reported by other members
 //! are warnings, because a malicious member could otherwise use them to stop everyone. Only a standby waits for an answer to them.
+//! A reported suspension also voids its author's approvals of the suspended member's requests.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

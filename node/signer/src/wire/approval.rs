@@ -66,7 +66,8 @@ impl SignedApproval {
     }
 }
 
-/// Who is behind a request. The approvals can be verified. The rest is the coordinator's claim, which lifts no check of a policy.
+/// Who is behind a request. The approvals can be verified. The rest is the coordinator's claim: a malicious one can omit
+/// the user or the origin, and its request is then judged as its own, by no named user.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Provenance {
     /// The RPC user who made the request.

@@ -52,6 +52,8 @@ pub enum Refusal {
     #[error("it is not among the chosen signers")]
     NotASigner,
     /// The member has a pair ban with the party of this index.
+    ///
+    /// Despite its name, it says nothing about a suspension or a removal.
     #[error(
         "it has banned member {0} after a failed check; run refreshshares with all members online, then approve lifting the ban there"
     )]

@@ -261,7 +261,7 @@ impl Attempts<'_> {
         let published = record::payment_of(&keys.share_state, &request, &me);
         let endings = [
             published.and_then(|record| record.state.ending().cloned()),
-            record::veto(me, &keys.share_state, &request),
+            record::ending_by_rejection(me, &keys.share_state, &request),
             (Instant::now() >= deadline).then_some(Ending::Expired),
             self.twin_withdrawn(),
         ];

@@ -26,7 +26,7 @@ pub(super) fn cut_off(cx: Publishing<'_>, share_state: &EpochState, invoice: Opt
         let cannot_pay = |call: &BlockingCall| {
             let state = record::payment_of(share_state, &call.request, &author).map(|record| record.state);
             state.is_some_and(|state| state.is_waiting() && !state.is_released())
-                && record::veto(author, share_state, &call.request).is_some()
+                && record::ending_by_rejection(author, share_state, &call.request).is_some()
         };
         for (arguments, call) in value.into_list() {
             if call.until > now && (call.is_cut_off || is_down) && !cannot_pay(&call) {

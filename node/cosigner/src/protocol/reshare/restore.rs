@@ -103,7 +103,8 @@ pub(crate) fn operator_allows_resume(
         tracing::error!(wallet = share_state.name(), %error, "the rollback protection state could not be stored");
     }
     let outlives = epochs::reached_since(epoch).max(later);
-    let forgets = if share_state.is_rolled_back() && !enforcer.is_restored(epoch) { consent::FORGETS } else { "" };
+    let forgets =
+        if share_state.is_rolled_back() && !enforcer.is_forced_unapproved(epoch) { consent::FORGETS } else { "" };
     let text = format!(
         "Continue with the shares of epoch {epoch} although the quorum has been in a later one (up to {outlives}). Approve \
          only if all members that are not online now are gone for good, with their shares and backups. Otherwise two \

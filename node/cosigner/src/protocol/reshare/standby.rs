@@ -25,7 +25,7 @@ pub(super) async fn confirm(cx: Transport<'_>, share_state: &EpochState) {
     });
     let confirmed: BTreeSet<MemberId> = confirming.map(|(member, _)| *member).collect();
     if ends_standby(&others, &share_state.suspended(), &confirmed) && share_state.unanswered_suspensions().is_empty() {
-        share_state.standby().release();
+        share_state.standby().end_hold();
         tracing::info!(wallet = share_state.name(), epoch = %share_state.epoch(), "the standby's epoch is confirmed");
     } else {
         share_state.standby().note_confirmations(confirmed);

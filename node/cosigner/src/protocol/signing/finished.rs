@@ -55,7 +55,7 @@ pub async fn try_finished(
     }
     let Some(objection) = objection(test_with_parents(chain, transaction).await) else {
         // An open approval request for this transaction is now obsolete.
-        if let Err(error) = share_state.enforcer().close_approval(&unsigned(transaction, &[])) {
+        if let Err(error) = share_state.enforcer().close_question(&unsigned(transaction, &[])) {
             tracing::error!(wallet = share_state.name(), %error, "an obsolete approval request could not be removed");
         }
         return;

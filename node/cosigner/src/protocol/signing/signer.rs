@@ -260,7 +260,7 @@ async fn run(
                     let veto = async || syncing.finish().await.and_then(|()| part.check_coins());
                     match session.receive(index, &body.0, veto).await {
                         Ok(reply) => {
-                            let sent = session.send(reply, |outgoing| post(channel, share_state, outgoing));
+                            let sent = reply.send(|outgoing| post(channel, share_state, outgoing));
                             sent.map_err(|error| part.refusal(error))?;
                             moved = true;
                             channel.progressed();

@@ -137,7 +137,7 @@ impl PolicyEnforcer {
 
     /// Removes the request for a transaction that was signed without this operator's approval. `transaction` is
     /// unsigned.
-    pub fn close_approval(&self, transaction: &[u8]) -> Result<(), StateError> {
+    pub fn close_question(&self, transaction: &[u8]) -> Result<(), StateError> {
         let mut state = self.state();
         let matches = |(_, row): &(&[u8; 32], &Question)| row.answer.is_none() && row.transaction == transaction;
         let Some(request) = state.questions.all.iter().find(matches).map(|(request, _)| *request) else {
@@ -153,7 +153,7 @@ impl PolicyEnforcer {
 
     /// Records that a member has withdrawn its request. The request still counts toward the quota, so that withdrawing
     /// cannot be used to flood the operator with notifications.
-    pub fn withdraw_approval(&self, request: &[u8; 32], by: &MemberId) {
+    pub fn note_asker_withdrew(&self, request: &[u8; 32], by: &MemberId) {
         if let Some(last_asked) = self.state().questions.last_asked.get_mut(request) {
             last_asked.askers.remove(by);
         }

@@ -41,8 +41,8 @@ impl PolicyEnforcer {
     }
 
     /// Whether the share of `epoch` was force-restored and the operator has not yet approved continuing with it.
-    pub fn is_restored(&self, epoch: Epoch) -> bool {
-        self.state().counter.is_restored(epoch)
+    pub fn is_forced_unapproved(&self, epoch: Epoch) -> bool {
+        self.state().counter.is_forced_unapproved(epoch)
     }
 
     /// The last of the later epochs despite which the operator approved continuing with the share of `epoch`.
@@ -124,7 +124,7 @@ impl PolicyEnforcer {
 
     /// Ends the stop if the share of `epoch` was dealt after the rollback. Returns whether it has ended now.
     pub fn end_rollback(&self, epoch: Epoch) -> Result<bool, StateError> {
-        self.change_counter(|counter| counter.open(epoch))
+        self.change_counter(|counter| counter.enter_epoch(epoch))
     }
 
     pub(crate) fn change_counter<T>(&self, change: impl FnOnce(&mut OwnCounter) -> T) -> Result<T, StateError> {

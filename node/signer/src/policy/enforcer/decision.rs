@@ -88,7 +88,7 @@ impl PolicyEnforcer {
                 add_reason(&mut entry, &format!("signed approvals of {}", participants.describe(&approvers)));
             } else {
                 add_reason(&mut entry, &Refusal::AwaitsApproval(lacking.clone()).to_string());
-                decision = Decision::Awaits(lacking);
+                decision = Decision::AwaitsMembers(lacking);
             }
         }
 
@@ -156,7 +156,7 @@ impl PolicyEnforcer {
 
                 let reason = format!("rule \"{}\"", question.rule);
                 match state.questions.ask(batch, input.request, question).map_err(|error| self.failed(error))? {
-                    Some(asked) => (Decision::Wait(asked), reason),
+                    Some(asked) => (Decision::AsksOperator(asked), reason),
                     None => (Decision::Crowded, Refusal::TooManyApprovals.to_string()),
                 }
             }
@@ -178,14 +178,14 @@ impl PolicyEnforcer {
         entry.set_outcome(match decision {
             Decision::Sign { .. } | Decision::Repeated => "sign",
             Decision::Refuse(_) | Decision::Crowded => "refuse",
-            Decision::Wait(_) => "ask",
-            Decision::Awaits(_) => "wait",
+            Decision::AsksOperator(_) => "ask",
+            Decision::AwaitsMembers(_) => "wait",
         });
 
         // A wait is logged only when it begins: the request is resubmitted every few seconds.
         let needs_entry = match &decision {
-            Decision::Wait(asked) => asked.opened,
-            Decision::Awaits(_) => begins_to_wait(state, input.request),
+            Decision::AsksOperator(asked) => asked.opened,
+            Decision::AwaitsMembers(_) => begins_to_wait(state, input.request),
             _ => true,
         };
 
@@ -215,7 +215,7 @@ impl PolicyEnforcer {
         }
 
         // The gate must remember that the operator was asked.
-        let opens_question = matches!(decision, Decision::Wait(Asked { opened: true, .. }));
+        let opens_question = matches!(decision, Decision::AsksOperator(Asked { opened: true, .. }));
         self.db.write(&batch, if opens_question { Sync::Yes } else { Sync::No })?;
         state.head = head;
         state.counter = counter;

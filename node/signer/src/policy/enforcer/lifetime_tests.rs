@@ -181,14 +181,14 @@ fn approval_is_void_once_the_coin_is_signed_to_other_recipients() {
             theirs.inputs.clone_from(&mine.inputs);
         }
         let agree = || enforcer.answer(&asked.request, Answer::Approved, 1).unwrap();
-        assert!(matches!(decide(&enforcer, &asked), Decision::Wait(Asked { opened: true, .. })));
+        assert!(matches!(decide(&enforcer, &asked), Decision::AsksOperator(Asked { opened: true, .. })));
         if has_agreed {
             agree();
             assert_eq!(enforcer.dry_run(&asked, &anonymous(), 1), Verdict::Sign { rule: "large".to_owned() });
         }
         release(&other).unwrap();
         if !has_agreed {
-            assert!(matches!(decide(&enforcer, &asked), Decision::Wait(Asked { opened: false, .. })));
+            assert!(matches!(decide(&enforcer, &asked), Decision::AsksOperator(Asked { opened: false, .. })));
             agree();
         }
         let coin = Denial::Resign(OutPoint::new(Txid::from_byte_array([number; 32]), 0).to_string());
@@ -197,7 +197,7 @@ fn approval_is_void_once_the_coin_is_signed_to_other_recipients() {
             Verdict::Ask { rule: "large".to_owned(), why: Some(coin.clone()) }
         );
         assert_eq!(release(&asked), Err(Refusal::Policy(coin)));
-        assert!(matches!(decide(&enforcer, &asked), Decision::Wait(Asked { opened: true, .. })));
+        assert!(matches!(decide(&enforcer, &asked), Decision::AsksOperator(Asked { opened: true, .. })));
         agree();
         assert_eq!((decide(&enforcer, &asked), release(&asked)), (SIGN, Ok(true)));
     }
@@ -227,7 +227,7 @@ fn operator_approves_each_conflicting_coin_once() {
         let participants = Participants { origin: other.coordinator, ..anonymous() };
         enforcer.release(&other, &participants, 1, Some(&entry(audit::Kind::Signed, "share"))).unwrap();
         if is_new {
-            assert!(matches!(decide(&enforcer, &asked), Decision::Wait(Asked { opened: true, .. })), "{taken}");
+            assert!(matches!(decide(&enforcer, &asked), Decision::AsksOperator(Asked { opened: true, .. })), "{taken}");
             enforcer.answer(&asked.request, Answer::Approved, 1).unwrap();
         }
         assert_eq!(decide(&enforcer, &asked), SIGN, "{taken}");
@@ -252,7 +252,7 @@ fn expired_approval_releases_no_partial_signature() {
     };
     let asked = payment(2, ONE);
     release(&payment(1, ONE * 2), 1).unwrap();
-    assert!(matches!(decide(&enforcer, &asked), Decision::Wait(_)));
+    assert!(matches!(decide(&enforcer, &asked), Decision::AsksOperator(_)));
     enforcer.answer(&asked.request, Answer::Approved, 1).unwrap();
 
     let (later, expired) = (Some(1_000_100), 1 + OPEN_SECONDS);

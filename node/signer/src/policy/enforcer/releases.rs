@@ -1,6 +1,6 @@
 //! An index of the transactions that this member has signed, so that a retry need not search the audit log.
 //!
-//! It is derived from the log in the background. A payment writes nothing for it, and the log of any release gets one.
+//! It is derived from the log in the background. A payment writes nothing for it, and the log of any version gets one.
 
 use std::ops::Range;
 

@@ -94,7 +94,7 @@ impl Request<'_> {
             coin = spent => Err(QuorumError::CoinTaken(coin)),
         };
         if matches!(decided, Err(QuorumError::CoinTaken(_))) {
-            self.share_state.enforcer().withdraw_approval(&self.checked.request, &self.cx.me());
+            self.share_state.enforcer().note_asker_withdrew(&self.checked.request, &self.cx.me());
         }
         decided
     }

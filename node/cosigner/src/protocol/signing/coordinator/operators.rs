@@ -215,7 +215,7 @@ impl Request<'_> {
 
     /// Ends a request whose approvals cannot all be had. The operators who were asked need not answer any more.
     pub(super) fn give_up(&self, error: QuorumError) -> QuorumError {
-        self.share_state.enforcer().withdraw_approval(&self.checked.request, &self.cx.me());
+        self.share_state.enforcer().note_asker_withdrew(&self.checked.request, &self.cx.me());
         self.withdraw_from_others();
         error
     }

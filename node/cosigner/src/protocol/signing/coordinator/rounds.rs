@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use keyless_signer::machine::{Attempt, Coordination, MachineError, Reply, Rounds};
+use keyless_signer::machine::{Attempt, Coordination, MachineError, Reply};
 use keyless_signer::wire::refusal::Refusal;
 use tss_wallet::sign::Verdict;
 use tss_wallet::sign::any_key::AnyKeyItem;
@@ -190,7 +190,7 @@ impl Request<'_> {
                         match session.receive(index, &body.0, veto).await {
                             Ok(reply) => {
                                 moved = true;
-                                self.send_reply(channel, &session, reply)?;
+                                self.send_reply(channel, reply)?;
                             }
                             Err(MachineError::Protocol(error)) if error.verdict() == Verdict::Dropped => {
                                 tracing::warn!(session = %header.session, %from, %error, "message dropped");
@@ -251,14 +251,14 @@ impl Request<'_> {
         }
     }
 
-    fn send_reply(&self, channel: &Session<'_>, session: &Rounds<'_>, reply: Reply) -> Result<(), Failure> {
+    fn send_reply(&self, channel: &Session<'_>, reply: Reply<'_>) -> Result<(), Failure> {
         if reply.has_partial_signature {
             self.note_released().map_err(Failure::Final)?;
             self.released.set(self.checked.txid.is_some());
         }
         channel.progressed();
 
-        let sent = session.send(reply, |outgoing| post(channel, self.share_state, outgoing));
+        let sent = reply.send(|outgoing| post(channel, self.share_state, outgoing));
         let unreachable = sent.map_err(|error| self.fault(channel, &error))?;
         gone(self.cx.peers, unreachable.unwrap_or_default())
     }

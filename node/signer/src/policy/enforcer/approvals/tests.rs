@@ -111,7 +111,7 @@ fn a_request_beyond_the_askers_quota_is_neither_stored_nor_logged() {
         open(&enforcer, [u8::try_from(number).unwrap(); 32], question_at(ASKED));
     }
     // Withdrawing makes no room.
-    enforcer.withdraw_approval(&[0; 32], &ASKER);
+    enforcer.note_asker_withdrew(&[0; 32], &ASKER);
     assert_eq!(enforcer.ask_operator(REQUEST, question_at(ASKED)).unwrap(), OperatorReply::Crowded);
     assert_eq!((stored(&enforcer, &REQUEST), log(&enforcer).len()), (None, MAX_OPEN_PER_ASKER));
     open(&enforcer, REQUEST, Question { coordinator: OTHER_MEMBER, ..question_at(ASKED) });
@@ -158,11 +158,11 @@ async fn a_payment_that_nobody_repeats_is_unpolled_and_a_roster_request_is_not()
 fn only_its_asker_withdraws_a_request() {
     let (enforcer, _dir) = enforcer();
     open(&enforcer, REQUEST, payment(1));
-    enforcer.withdraw_approval(&REQUEST, &OTHER_MEMBER);
-    enforcer.withdraw_approval(&OTHER_REQUEST, &ASKER);
+    enforcer.note_asker_withdrew(&REQUEST, &OTHER_MEMBER);
+    enforcer.note_asker_withdrew(&OTHER_REQUEST, &ASKER);
     assert_eq!(enforcer.pending_approvals(ASKED), [(REQUEST, payment(1))]);
 
-    enforcer.withdraw_approval(&REQUEST, &ASKER);
+    enforcer.note_asker_withdrew(&REQUEST, &ASKER);
     assert_eq!(enforcer.pending_approvals(ASKED), []);
     assert_eq!(enforcer.question_with_askers(&REQUEST), Some((payment(1), [].into())));
     assert!(matches!(enforcer.answer(&REQUEST, Answer::Approved, ASKED), Err(AnswerError::Unknown)));
@@ -199,14 +199,14 @@ fn closing_removes_only_the_unanswered_request_for_that_transaction() {
     open(&enforcer, REQUEST, payment(1));
     open(&enforcer, OTHER_REQUEST, payment(2));
     let answered = enforcer.answer(&OTHER_REQUEST, rejection(), ASKED).unwrap();
-    enforcer.close_approval(&[2]).unwrap();
-    enforcer.close_approval(&[3]).unwrap();
+    enforcer.close_question(&[2]).unwrap();
+    enforcer.close_question(&[3]).unwrap();
     assert_eq!(
         (enforcer.unanswered_question(&REQUEST), stored(&enforcer, &REQUEST)),
         (Some(payment(1)), Some(payment(1)))
     );
 
-    enforcer.close_approval(&[1]).unwrap();
+    enforcer.close_question(&[1]).unwrap();
     assert_eq!((enforcer.question_with_askers(&REQUEST), stored(&enforcer, &REQUEST)), (None, None));
     assert_eq!(stored(&enforcer, &OTHER_REQUEST), Some(answered));
     open(&enforcer, REQUEST, Question { coordinator: OTHER_MEMBER, ..payment(1) });

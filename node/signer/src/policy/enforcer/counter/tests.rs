@@ -40,7 +40,7 @@ fn a_damaged_counter_of_any_member_keeps_the_share_closed() {
 fn a_forced_share_stops_at_a_later_epoch_until_its_operator_resumes_it() {
     let (enforcer, disk) = force_restored();
     let stops = |enforcer: &PolicyEnforcer| [enforcer.is_rolled_back(OWN), enforcer.awaits_operator(OWN)];
-    assert!(enforcer.is_forced(OWN) && enforcer.is_restored(OWN) && !enforcer.is_forced(LATER));
+    assert!(enforcer.is_forced(OWN) && enforcer.is_forced_unapproved(OWN) && !enforcer.is_forced(LATER));
     assert_eq!(stops(&enforcer), [false; 2]);
 
     enforcer.see_later(OWN, LATER).unwrap();
@@ -50,10 +50,10 @@ fn a_forced_share_stops_at_a_later_epoch_until_its_operator_resumes_it() {
     enforcer.resume(OWN, LATER).unwrap();
     assert_eq!([stops(&enforcer), stops(&disk.open())], [[false; 2]; 2]);
     assert_eq!([OWN, LATER].map(|epoch| enforcer.outlives(epoch)), [Some(LATER), None]);
-    assert!(!enforcer.is_restored(OWN));
+    assert!(!enforcer.is_forced_unapproved(OWN));
 
     PolicyEnforcer::note_force(&disk.db, OWN).unwrap();
-    assert!(disk.open().is_restored(OWN), "another restore needs another approval");
+    assert!(disk.open().is_forced_unapproved(OWN), "another restore needs another approval");
 }
 
 #[test]

@@ -15,7 +15,7 @@ const ME: MemberId = MemberId([1; 32]);
 const ASKER: MemberId = MemberId([2; 32]);
 const THIRD: MemberId = MemberId([3; 32]);
 const NOW: u64 = 1_000;
-const ASKS: Decision = Decision::Wait(Asked { expires: NOW + 60, opened: true });
+const ASKS: Decision = Decision::AsksOperator(Asked { expires: NOW + 60, opened: true });
 
 fn approved_by(users: &[(MemberId, &str)]) -> Participants {
     let approvals = users.iter().map(|(member, user)| (*member, Some((*user).to_owned()))).collect();
@@ -143,7 +143,10 @@ fn required_approvals_are_awaited_and_logged_once() {
     member.set([Action::Sign; 2], &[THIRD], false);
     let before = member.last_entry().0;
     for _ in 0..2 {
-        assert_eq!((member.decide(1, &plain()), member.last_entry().0), (Decision::Awaits(vec![THIRD]), before + 1));
+        assert_eq!(
+            (member.decide(1, &plain()), member.last_entry().0),
+            (Decision::AwaitsMembers(vec![THIRD]), before + 1)
+        );
     }
     assert_eq!(member.enforcer.lacking_approvals(&payment(1), &plain()), [THIRD]);
     assert_eq!(member.release(&plain(), NOW), Some(Refusal::AwaitsApproval(vec![THIRD])));
