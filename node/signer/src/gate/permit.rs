@@ -51,6 +51,14 @@ pub struct AuditTrail {
     pub is_silent_repeat: bool,
 }
 
+/// What must be durable before a partial signature leaves.
+enum MustSync {
+    /// All writes so far, because the release has added one that protects money.
+    Everything,
+    /// Only the first decision, which a driver has usually synced while the signers computed.
+    Decision,
+}
+
 /// Permits or refuses a request, and writes that to the audit log. A request that needs an operator is refused until the answer.
 pub async fn decide(
     node: &dyn Node,
@@ -187,13 +195,13 @@ impl Permit {
             check_share_may_sign(signer, checked)?;
         }
 
-        // The idempotency key comes before the policy, so that nothing is counted or logged as signed for a request that the key refuses.
-        let _one_keyed_payment_at_a_time = checked.idempotency.is_some().then(|| node.idempotency_lock().lock());
-        idempotency::check_consistent(signer, checked)?;
-        idempotency::check_key_unused(node, signer, checked)?;
-
-        self.charge_policy(node)?;
-        self.record_idempotency_key()
+        // One sync covers all writes. It holds no lock, so concurrent requests share it.
+        let enforcer = signer.enforcer();
+        let synced = match self.write_release(node)? {
+            MustSync::Everything => enforcer.sync(),
+            MustSync::Decision => enforcer.sync_up_to(self.count),
+        };
+        synced.map_err(storage)
     }
 
     /// Makes the wallet watch the change addresses. Change beyond the watched range would be as good as lost.
@@ -233,28 +241,28 @@ impl Permit {
         Ok(())
     }
 
-    /// Asks the rules and the policy again, and durably counts the request against the limits.
-    fn charge_policy(&self, node: &dyn Node) -> Result<(), Refusal> {
+    /// Asks the idempotency key, the rules and the policy again. Then counts the request against the limits, and binds the key.
+    fn write_release(&self, node: &dyn Node) -> Result<MustSync, Refusal> {
         let Self { signer, requester, checked, audit, .. } = self;
+
+        // The idempotency key comes first, so that nothing is counted or logged as signed for a request that it refuses.
+        let _one_keyed_payment_at_a_time = checked.idempotency.is_some().then(|| node.idempotency_lock().lock());
+        idempotency::check_consistent(signer, checked)?;
+        idempotency::check_key_unused(node, signer, checked)?;
+
         let now = node.chain().now();
         let input = policy_input(node, signer, requester.coordinator, checked);
         let participants = rules::pass(node, signer, requester, checked, &input)?;
+        let is_charged = signer.enforcer().release(&input, &participants, now, audit.release_entry(now).as_ref())?;
 
-        let enforcer = signer.enforcer();
-        let is_synced = enforcer.release(&input, &participants, now, audit.release_entry(now).as_ref())?;
+        // A retry under the key must conflict with this transaction.
+        if let Some((key, txid)) = &checked.idempotency {
+            let is_bound = signer.payments().write_payment(key, *txid, &checked.own_coins).map_err(storage)?;
+            return if is_bound { Ok(MustSync::Everything) } else { Err(Refusal::OtherTransaction) };
+        }
 
-        // The decision must be durable. If its entry was deferred, the entry of the release is its only record.
-        let synced =
-            if audit.is_entry_deferred && !is_synced { enforcer.sync() } else { enforcer.sync_up_to(self.count) };
-        synced.map_err(storage)
-    }
-
-    /// Durably binds the idempotency key to the transaction's coins, so that a retry must conflict with it.
-    fn record_idempotency_key(&self) -> Result<(), Refusal> {
-        let Some((key, txid)) = &self.checked.idempotency else { return Ok(()) };
-        let is_recorded =
-            self.signer.payments().remember_payment(key, *txid, &self.checked.own_coins).map_err(storage)?;
-        if is_recorded { Ok(()) } else { Err(Refusal::OtherTransaction) }
+        // If the decision's entry was deferred, the entry of the release is its only record.
+        Ok(if is_charged || audit.is_entry_deferred { MustSync::Everything } else { MustSync::Decision })
     }
 }
 

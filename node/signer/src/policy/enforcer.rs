@@ -343,8 +343,7 @@ impl PolicyEnforcer {
     /// The final check before a partial signature is released, run for one request at a time. The current policy must
     /// allow the request, given everything released in the meantime.
     ///
-    /// Returns true if the request has a reservation. That is then permanent, and durable together with all earlier writes.
-    /// Otherwise nothing was synced.
+    /// Returns true if the request has a reservation. That is then permanent, and the caller must [`sync`](Self::sync) it.
     pub(crate) fn release(
         &self,
         input: &PolicyInput,
@@ -355,15 +354,7 @@ impl PolicyEnforcer {
         let mut state = self.state();
         check_still_allowed(&state, input, participants, now)?;
 
-        let storage = |error: StateError| Refusal::Storage(error.to_string());
-        let is_reserved = self.write_release(&mut state, input, entry).map_err(storage)?;
-        drop(state);
-
-        // Without the lock, so that other requests need not wait for the disk.
-        if is_reserved {
-            self.sync().map_err(storage)?;
-        }
-        Ok(is_reserved)
+        self.write_release(&mut state, input, entry).map_err(|error| Refusal::Storage(error.to_string()))
     }
 
     /// Writes the reservation and audit entry of a release. Returns true if something was reserved.

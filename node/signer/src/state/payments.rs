@@ -86,6 +86,18 @@ impl PaymentRecords {
     /// Durably records that a transaction is about to be signed under an idempotency key. Returns false if another
     /// transaction was signed under the key and both could confirm.
     pub fn remember_payment(&self, idempotency_key: &str, txid: Txid, inputs: &[OutPoint]) -> Result<bool, StateError> {
+        let is_recorded = self.write_payment(idempotency_key, txid, inputs)?;
+        self.enforcer.sync_up_to(self.enforcer.count())?;
+        Ok(is_recorded)
+    }
+
+    /// [`Self::remember_payment`], but durable only after the enforcer's next sync.
+    pub(crate) fn write_payment(
+        &self,
+        idempotency_key: &str,
+        txid: Txid,
+        inputs: &[OutPoint],
+    ) -> Result<bool, StateError> {
         let _one_at_a_time = self.payments.lock();
         let key = payment_key(&idempotency::digest(idempotency_key));
         let mut batch = Batch::new();
@@ -108,7 +120,7 @@ impl PaymentRecords {
         let first_input = common.first().copied();
         if let Some(input) = first_input {
             // This write increments the signing counter, so each payment gets its own position.
-            let place = [PAYMENT_ORDER_PREFIX, &self.enforcer.synced_count().to_be_bytes()].concat();
+            let place = [PAYMENT_ORDER_PREFIX, &self.enforcer.count().to_be_bytes()].concat();
             batch.put(
                 Family::Claims,
                 place,
@@ -117,7 +129,7 @@ impl PaymentRecords {
         }
 
         batch.put(Family::Claims, key, rows::encoded(&self.db, &PaymentRecord { txid, inputs: common })?);
-        self.enforcer.write_counted(batch)?;
+        self.enforcer.write_counted_unsynced(batch)?;
 
         if let Some((coins, input)) = self.open_coins.lock().as_mut().zip(first_input) {
             coins.push_front(input);

@@ -89,6 +89,17 @@ impl PolicyEnforcer {
         self.state().counter.is_rolled_back(epoch)
     }
 
+    /// [`Self::write_counted`], but durable only after the next [`Self::sync`].
+    pub(crate) fn write_counted_unsynced(&self, mut batch: Batch) -> Result<(), StateError> {
+        let mut state = self.state();
+        let counter = state.counter.next();
+        batch.put(Family::Claims, OWN_COUNTER, encode(&counter).map_err(|error| self.failed(error))?);
+
+        self.db.write(&batch, Sync::No)?;
+        state.counter = counter;
+        Ok(())
+    }
+
     /// Durably writes state that this member must not forget and increments the signing counter, so that a rollback to
     /// an earlier snapshot is detectable.
     pub(crate) fn write_counted(&self, batch: Batch) -> Result<(), StateError> {

@@ -108,6 +108,7 @@ fn reopened_policy_enforcer_keeps_its_state() {
     assert_eq!(enforcer.dry_run(&third, &anonymous(), 1), Verdict::Sign { rule: "all".to_owned() });
     assert_eq!(enforcer.synced_count(), 2, "the policies");
     enforcer.release(&first, &anonymous(), 1, Some(&entry(audit::Kind::Signed, "share"))).unwrap();
+    enforcer.sync().unwrap();
     assert_eq!(enforcer.synced_count(), 5, "a copy from before is known by it");
     enforcer.cancel_reservation(&first.request);
     let more = payment(4, ONE * 2);
