@@ -108,7 +108,12 @@ fn operators_verify_and_restore_a_backup_and_replace_a_member() {
         office.click(member, "Recovery", told);
         office.click(member, "Replace a member", "Let the new machine in");
         office.browser.select(&office.tabs[member], "member", "bob");
-        office.submit(member, &[("code", &code), ("fingerprint", &heard)], "Approve the replacement", "Send this line");
+        office.submit(
+            member,
+            &[("code", &code), ("fingerprint", &heard)],
+            "Approve the replacement",
+            "Send this admission code",
+        );
         office.read(member, "#line code", "keyless1")
     });
     let heard = office.read(ALICE, "#fingerprint", &first_fingerprint);

@@ -75,7 +75,7 @@ async fn content(page: &Page) -> CallResult<Markup> {
     })
 }
 
-/// The setup codes or recovery lines in pasted text. Mail programs may have wrapped and quoted them.
+/// The setup codes or admission codes in pasted text. Mail programs may have wrapped and quoted them.
 fn pasted_lines(text: &str) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     for piece in text.lines().map(|line| line.trim_start_matches(['>', ' ', '\t']).trim_end()) {

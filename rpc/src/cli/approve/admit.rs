@@ -67,7 +67,7 @@ fn say_backup_advice(node: &Node<'_>) -> Result<(), CliError> {
 }
 
 fn say_line(members: &Members, line: &str) {
-    say("Send this line to its operator, to paste into -setup:");
+    say("Send this line, the admission code, to its operator, to paste into -setup:");
     for text in ["", &format!("  {line}"), "", &format!("You are {}.", members.full(&members.own.peerid))] {
         say(text);
     }

@@ -78,13 +78,13 @@ async fn next(page: &Page, quorum: &Quorum, approved: &Replacement) -> Markup {
     card(
         "What to do next",
         html! {
-            p { "Send this line to the operator of " (newcomer.full_chip()) ":" }
+            p { "Send this admission code to the operator of " (newcomer.full_chip()) ":" }
             (copyable(&approved.line))
             p {
-                "Read the line's fingerprint to them, in person or by voice: " code #fingerprint { (approved.fingerprint) }
+                "Read the admission code's fingerprint to them, in person or by voice: " code #fingerprint { (approved.fingerprint) }
             }
             p.muted {
-                "They need a line from every member that stays. "
+                "They need an admission code from every member that stays. "
                 (Name::of(page, &approved.replaces).chip()) " is still a member of " (names(&open))
                 ". This page shows when they have finished."
             }

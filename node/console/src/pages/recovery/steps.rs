@@ -81,9 +81,8 @@ fn unfinished(page: &Page, row: &Remaining) -> Option<Step> {
                 ..step(&format!("Finish suspending {}", name.short()))
             }
         }
-        Action::Replace => {
-            step(&format!("Finish replacing {}", name.short())).leading_to(replace::PATH, "Make the line again")
-        }
+        Action::Replace => step(&format!("Finish replacing {}", name.short()))
+            .leading_to(replace::PATH, "Make the admission code again"),
         Action::Remove => Step {
             tone: Tone::Warn,
             wallets: row.wallets.clone(),
@@ -129,11 +128,11 @@ fn about_member(page: &Page, quorum: &Quorum, member: &Member) -> Option<Step> {
         Step::new(Tone::Warn, format!("{short} is suspended, and cannot be replaced"), text)
     } else if member.suspended {
         let text = html! {
-            "If a new machine takes its place, every member that stays must let it in and send it a line. Its operator \
+            "If a new machine takes its place, every member that stays must send it an admission code. Its operator \
              then finishes the replacement."
         };
         Step::new(Tone::Warn, format!("You have suspended {short}"), text)
-            .leading_to(replace::PATH, "Make the line again")
+            .leading_to(replace::PATH, "Make the admission code again")
     } else if let [suspender, ..] = member.suspended_by.as_slice() {
         let text =
             html! { "Ask " (chip(page, suspender)) " why. If a new machine takes its place, let that in here too." };

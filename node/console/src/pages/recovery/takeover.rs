@@ -38,11 +38,11 @@ pub async fn show(page: Page) -> Response {
                 @if own.listening {
                     div #lines { (card("2. Enter their answers", page.post(PATH, "stack", html! {
                         label {
-                            "Their lines"
-                            small { "Each of them opens Recovery, chooses \"Replace a member\", and gets a line to send you." }
+                            "Their admission codes"
+                            small { "Each of them opens Recovery, chooses \"Replace a member\", and gets an admission code to send you." }
                             textarea.mono name="lines" rows="6" required spellcheck="false" { (page.typed("lines")) }
                         }
-                        (fingerprint_field(&page, "The fingerprint of their lines"))
+                        (fingerprint_field(&page, "The fingerprint of their admission codes"))
                         button.primary { "Take the place" }
                     }))) }
                 }
