@@ -204,7 +204,8 @@ impl Options {
 
     /// A command line that ends in `words` and reaches the same node and wallet as this one.
     pub fn command(&self, words: &str) -> String {
-        let options = CONNECTION.into_iter().filter_map(|name| {
+        let is_overridden = |name: &str| words.starts_with(&format!("-{name}="));
+        let options = CONNECTION.into_iter().filter(|name| !is_overridden(name)).filter_map(|name| {
             let value = self.line.get(name)?.last()?.as_ref()?;
             Some(shell_word(&if value.is_empty() && name != "rpcwallet" {
                 format!("-{name}")

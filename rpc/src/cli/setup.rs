@@ -83,7 +83,8 @@ pub fn run(node: &Node<'_>, words: &[String]) -> Result<Outcome, CliError> {
         say(&format!("Wallet \"{name}\": {removed}"));
     }
     let is_forced = restore == Some(Confirmation::ByForce);
-    protect::all(&wallets, is_forced)?;
+    let is_resumed = has_begun && restore.is_none();
+    protect::all(&wallets, is_forced, is_resumed)?;
     // Meanwhile, another restored member may have turned out to need a repair.
     rejoin::all(&wallets)?;
     after_loss::review(node, &wallets, is_forced)?;

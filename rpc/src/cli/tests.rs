@@ -30,6 +30,7 @@ fn unknown_and_misused_options_are_refused() {
 #[test]
 fn negations_and_the_last_value_win() {
     let (options, _) = parse(&words(&["-rpcwallet=a", "-rpcwallet=b"])).unwrap();
+    assert!(!options.command("-rpcwallet=c -setup").contains("-rpcwallet=b"));
     assert_eq!(options.wallet().as_deref(), Some("b"));
     let (options, _) = parse(&words(&["-rpcwallet=a", "-norpcwallet", "-norpcwait=0", "-stdin=0"])).unwrap();
     assert_eq!(options.wallet(), None);

@@ -172,11 +172,9 @@ fn three_operators_set_up_a_signet_wallet_and_replace_a_lost_disk() {
     setups[2].answer("Passphrase (Enter leaves it locked)", "wrong");
     setups[2].answer("Passphrase (Enter leaves it locked)", "secret of bob");
     setups[2].answer(PUBLIC_KEY, "");
-    for (mut setup, is_first_run) in setups.into_iter().zip([true, true, false]) {
+    for mut setup in setups {
         back_up(&mut setup, backups.path());
-        if is_first_run {
-            setup.answer("Your name (Enter skips this)", "");
-        }
+        setup.answer("Your name (Enter skips this)", "");
         completes(setup);
     }
     until_true("all are ready", DEADLINE, || printed(&nodes[1], &["-quorum"]).contains("3 ready: it can sign"));

@@ -34,6 +34,11 @@ async fn content(page: &Page) -> CallResult<Markup> {
     let Some(quorum) = Quorum::load(page).await? else { return Ok(layout::watch_only()) };
     let editable = Current::load(page).await?;
     let (current, policy) = (&editable.info, editable.info.policy.as_ref());
+    let mut draft = editable.policy.clone();
+    if operators::first_answer(page, &quorum.info, current) == Some(true) {
+        draft["one_approval_per_user"] = json!(true);
+    }
+
     let version = html! { span.muted { "Version " (current.version) } };
     Ok(html! {
         p.lead { "The policy decides what this node signs. Every member has its own, so enough of the others can sign without it." }
@@ -73,7 +78,7 @@ async fn content(page: &Page) -> CallResult<Markup> {
                     option value="ask" { "Ask me" }
                     option value="refuse" selected[page.typed_or("proofs", proofs_answer(policy)) == "refuse"] { "Refuse" }
                 } }
-                (operators::question(page, &quorum.info, current.version == 0 || policy.is_none_or(|policy| policy.one_approval_per_user)))
+                (operators::question(page, &quorum.info, current))
                 (upkeep::offer(&quorum.info))
                 @if policy.is_none() { (super::setup::fingerprint_check(page, &quorum.info)) }
                 button { "Replace the policy" }
@@ -106,7 +111,7 @@ async fn content(page: &Page) -> CallResult<Markup> {
             (page.post("/policy", "stack", html! {
                 (editable.version_field())
                 textarea.mono name="policy" rows="20" spellcheck="false" aria-label="The policy as JSON" {
-                    (page.typed_or("policy", &format!("{:#}", editable.policy)))
+                    (page.typed_or("policy", &format!("{draft:#}")))
                 }
                 button.primary { "Save policy" }
             }))

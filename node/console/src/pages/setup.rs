@@ -212,7 +212,7 @@ pub async fn last_step(page: &Page) -> Markup {
                 (page.post("/setup/policy", "stack", html! {
                     (fingerprint_check(page, &quorum))
                     p { "This node signs nothing until it has a policy. Every member chooses its own, and can change it later." }
-                    (operators::question(page, &quorum, true))
+                    (operators::question(page, &quorum, &PolicyInfo::default()))
                     (upkeep::offer(&quorum))
                     div.actions {
                         button.primary { "Ask me about every payment" }
@@ -246,7 +246,7 @@ pub fn fingerprint_check(page: &Page, quorum: &QuorumInfo) -> Markup {
 
 pub async fn set_first_policy(page: Page) -> Response {
     if page.form.find("other_rules").is_some() {
-        return page.redirect("/policy", &[]);
+        return page.finish("/policy", Ok(operators::remember(&page)));
     }
     let set = async {
         let mut current = Current::load(&page).await?;

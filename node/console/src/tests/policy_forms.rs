@@ -1,4 +1,4 @@
-//! What the policy's forms write for `cross_scheme`, `loosening_delay` and `messages`.
+//! What the policy's forms write for `cross_scheme`, `loosening_delay`, `one_approval_per_user` and `messages`.
 
 use super::*;
 
@@ -83,5 +83,24 @@ async fn the_simple_policy_asks_about_proofs_unless_the_operator_refuses_them() 
             fixture.submit(&login, TEMPLATE.0, &format!("proofs={answer}")).await;
             assert_eq!(fixture.node.policy.lock().clone().unwrap()["messages"], messages);
         }
+    }
+}
+
+#[tokio::test]
+async fn every_form_for_a_first_policy_has_the_answer_from_the_setup_card() {
+    let fixture = Fixture::start(Network::Signet).await;
+    let login = fixture.log_in("admin").await;
+    for (answer, counts_once) in [("one", false), ("different", true)] {
+        *fixture.node.policy.lock() = Some(Value::Null);
+        let policy = fixture.submit(&login, "/setup/policy", &format!("operators={answer}&other_rules=")).await;
+        assert_eq!(policy.text.contains("one_approval_per_user&quot;: true"), counts_once);
+        for page in [policy, fixture.get(&login, NEW_RULE.0).await] {
+            assert_eq!(page.between("value=\"one\"", '>').contains("selected"), !counts_once);
+        }
+        let limits = fixture.get(&login, "/policy/limits").await;
+        assert_eq!(limits.between("name=\"one_approval_per_user\"", '>').contains("checked"), counts_once);
+
+        fixture.submit(&login, NEW_RULE.0, &format!("{}&operators={answer}", NEW_RULE.1)).await;
+        assert_eq!(fixture.node.policy.lock().clone().unwrap()["one_approval_per_user"], counts_once);
     }
 }

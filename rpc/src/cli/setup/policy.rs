@@ -81,6 +81,7 @@ fn has_different_operators() -> Result<bool, CliError> {
         return Ok(false);
     }
     say("If different people run the members, each name may approve a payment on only one of them.");
+    say("Each machine's command line, with its login links, counts as another person.");
     confirm("Do different people run the members?")
 }
 

@@ -19,7 +19,7 @@ struct Entered {
     passphrase: Option<Passphrase>,
 }
 
-pub fn all(wallets: &[Node<'_>], is_forced: bool) -> Result<(), CliError> {
+pub fn all(wallets: &[Node<'_>], is_forced: bool, is_resumed: bool) -> Result<(), CliError> {
     let unlocked_with = rejoin::all(wallets)?;
     compare_fingerprints(wallets)?;
     // A script's answers do not expect the optional questions.
@@ -28,7 +28,7 @@ pub fn all(wallets: &[Node<'_>], is_forced: bool) -> Result<(), CliError> {
     let mut offers_passkey = is_interactive;
     let mut is_new_member = false;
     for (position, wallet) in wallets.iter().enumerate() {
-        is_new_member |= wallet.policy()?.version == 0;
+        is_new_member |= wallet.policy()?.version == 0 || (is_resumed && lacks_protection(wallet)?);
         if wallets.len() > 1 {
             heading(&format!("Wallet \"{}\"", wallet.wallet.as_deref().unwrap_or_default()));
         }
@@ -49,11 +49,15 @@ pub fn all(wallets: &[Node<'_>], is_forced: bool) -> Result<(), CliError> {
         entered.passphrase = passphrase.or(entered.passphrase);
     }
 
-    // Only a run that has asked for a policy offers this, so that later runs do not ask again.
+    // A run that finds nothing left to do does not ask again.
     wallets
         .first()
         .filter(|_| offers_passkey && is_new_member)
         .map_or(Ok(()), |wallet| person::offer(&wallet.for_wallet(None)))
+}
+
+fn lacks_protection(wallet: &Node<'_>) -> Result<bool, CliError> {
+    Checklist::load(wallet).map(|checklist| !checklist.passphrase || !checklist.backup_verified)
 }
 
 /// Offers a new share both the previous policy and the previous passphrase. Returns that passphrase if both are set.

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use super::change::Current;
 use super::fields::{self, Initial, decimal_field, duration_fields, limit_fields};
+use super::operators;
 use crate::markup::format::{btc, duration};
 use crate::markup::{Tone, badge, card, progress};
 use crate::node::{CallError, CallResult};
@@ -70,9 +71,7 @@ pub async fn show(page: Page) -> Response {
 }
 
 async fn content(page: &Page) -> CallResult<Markup> {
-    if Quorum::load(page).await?.is_none() {
-        return Ok(layout::watch_only());
-    }
+    let Some(quorum) = Quorum::load(page).await? else { return Ok(layout::watch_only()) };
     let current = Current::load(page).await?;
     // A member without a policy starts from the node's defaults.
     let policy = current.info.policy.clone().unwrap_or_else(|| Policy {
@@ -90,7 +89,7 @@ async fn content(page: &Page) -> CallResult<Markup> {
     let switches = SWITCHES.into_iter().zip([
         policy.cross_scheme != Some(false),
         policy.distinct_approver,
-        policy.one_approval_per_user,
+        operators::first_answer(page, &quorum.info, &current.info).unwrap_or(policy.one_approval_per_user),
         policy.messages,
     ]);
     switches.filter(|(_, is_on)| *is_on).for_each(|((name, _), _)| values.set(name, "on"));

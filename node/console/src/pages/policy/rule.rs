@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use super::change::Current;
 use super::fields::{self, Initial, decimal_field, limit_fields};
+use super::operators;
 use crate::form::Form;
 use crate::markup::{Tone, badge, card};
 use crate::node::{CallError, CallResult};
@@ -111,6 +112,9 @@ async fn content(page: &Page) -> CallResult<Markup> {
                 }
             }
         }
+        @if operators::first_answer(page, &quorum.info, &current.info).is_some() {
+            (operators::question(page, &quorum.info, &current.info))
+        }
         div.actions {
             button.primary { "Save rule" }
             a.button href=(page.url("/policy")) { "Cancel" }
@@ -207,6 +211,7 @@ async fn apply(page: &Page) -> CallResult<Outcome> {
         rules.insert(rules.len().min(page.form.number("place")? as usize), read(&page.form)?);
     }
     current.policy["rules"] = rules.into();
+    operators::apply(&page.form, &mut current.policy);
     current.propose(page).await
 }
 
