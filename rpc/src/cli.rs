@@ -23,7 +23,7 @@ mod call;
 mod checklist;
 mod config;
 pub(crate) mod convert;
-mod format;
+pub(crate) mod format;
 mod getinfo;
 pub(crate) mod help;
 mod http;

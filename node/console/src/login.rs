@@ -17,7 +17,7 @@ use crate::form::Form;
 use crate::guard::header;
 use crate::origin::Origin;
 use crate::page::Page;
-use crate::sessions::{Proof, Session};
+use crate::sessions::{Proof, Session, token_of_link};
 use crate::{cookie, standalone};
 
 /// The pause before a wrong password is answered, as on the RPC port.
@@ -71,6 +71,10 @@ pub async fn by_link(
     Path(token): Path<String>,
     headers: HeaderMap,
 ) -> Response {
+    let token = match token_of_link(&token) {
+        Ok(token) => token,
+        Err(error) => return standalone::login(&app, &origin, Some(&error.to_string())),
+    };
     let Some(session) = app.sessions.redeem_link(&token) else {
         return standalone::login(
             &app,

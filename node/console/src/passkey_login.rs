@@ -16,7 +16,7 @@ use crate::markup::hidden;
 use crate::origin::Origin;
 use crate::passkeys::{Challenge, PasskeyError, Purpose};
 use crate::people::{Key, Person, valid_name};
-use crate::sessions::Proof;
+use crate::sessions::{Proof, token_of_link};
 use crate::{login, standalone};
 
 const MAX_FORM_BYTES: usize = 64 << 10;
@@ -95,7 +95,12 @@ impl Visit {
 }
 
 pub async fn begin(visit: Visit) -> Result<Challenge, PasskeyError> {
-    let person = visit.app.node.people().named(visit.form.get("person"))?;
+    let people = visit.app.node.people();
+    let person = people.named(visit.form.get("person"))?;
+    if people.has_missed_invitation(&person) {
+        return Err(PasskeyError::InvitationExpired);
+    }
+
     visit.check_ready(&person).await?;
     visit.app.challenges.begin_authentication(visit.purpose(&person), &person.credentials_at(&visit.origin)?)
 }
@@ -108,11 +113,16 @@ pub async fn finish(visit: Visit) -> Response {
 pub async fn show_invitation(
     State(app): State<Arc<App>>,
     Extension(origin): Extension<Origin>,
-    Path(token): Path<String>,
+    end: Option<Path<String>>,
 ) -> Response {
+    let refuse = |reason: String| (StatusCode::FORBIDDEN, standalone::refusal(&app, &reason)).into_response();
+    let token = match token_of_link(end.as_ref().map_or("", |Path(end)| end)) {
+        Ok(token) => token,
+        Err(error) => return refuse(error.to_string()),
+    };
     let person = match app.node.people().invited(&token) {
         Ok(person) => person,
-        Err(error) => return (StatusCode::FORBIDDEN, standalone::refusal(&app, &error.to_string())).into_response(),
+        Err(error) => return refuse(error.to_string()),
     };
 
     let content = html! {

@@ -33,6 +33,8 @@ pub enum PasskeyError {
     NoInvitation,
     #[error("This person has no passkey yet. Open the link of the invitation first.")]
     NotEnrolled,
+    #[error("This person has no passkey, and the invitation has expired. Ask the node's operator for a new one.")]
+    InvitationExpired,
     #[error("Your passkeys work only at {0}. Open the console there, or ask the node's operator to invite you again.")]
     OtherOrigin(String),
     #[error("The passkey's reply is missing, too large or malformed. Allow JavaScript, reload the page and try again.")]

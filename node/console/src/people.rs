@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
 use bitcoin::hex::DisplayHex as _;
-use keyless_api::people::{self as shown, Directory, Invitation, PeopleError, PeopleList, Rights, RpcUsers};
+use keyless_api::people::{self as shown, Directory, Invitation, PeopleError, PeopleList, Rights, Role, RpcUsers};
+use keyless_names::is_same_name;
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use webauthn_rs::prelude::{AuthenticationResult, Passkey};
 
@@ -97,6 +98,30 @@ impl People {
         Ok(person.clone())
     }
 
+    /// Where an invitation leads, if this user may invite a person of this name.
+    fn entrance_for(&self, by: &str, name: &str) -> Result<&Entrance, PeopleError> {
+        if !self.is_machine(by) {
+            return Err(PeopleError::NeedsMachine);
+        }
+        self.check_not_rpc_user(&valid_name(name)?)?;
+
+        let entrance = self.entrance.get().ok_or(PeopleError::ConsoleOff)?;
+        entrance.origin.check_passkeys()?;
+        Ok(entrance)
+    }
+
+    /// The person's place in the list, if this user may give the person these roles.
+    fn place_for_roles(&self, list: &[Person], by: &str, rights: &Rights) -> Result<usize, PeopleError> {
+        let place = position(list, &rights.name)?;
+        let widens = !rights.roles.iter().all(|role| role.is_within(&list[place].roles));
+        if widens && !self.is_machine(by) { Err(PeopleError::NeedsMachine) } else { Ok(place) }
+    }
+
+    /// Whether the person's invitation has expired unused.
+    pub(crate) fn has_missed_invitation(&self, person: &Person) -> bool {
+        person.passkeys.is_empty() && self.open_invitation(person).is_none()
+    }
+
     fn open_invitation<'a>(&self, person: &'a Person) -> Option<&'a Invited> {
         person.invitation.as_ref().filter(|invited| (self.clock)() < invited.expires)
     }
@@ -184,14 +209,14 @@ impl Directory for People {
         Ok(self.shown(&list[position(&list, name)?]))
     }
 
+    fn check_invitation(&self, by: &str, name: &str) -> Result<(), PeopleError> {
+        self.entrance_for(by, name)?;
+        self.read().map(drop)
+    }
+
     fn invite(&self, by: &str, Rights { name, roles }: Rights, replace: bool) -> Result<Invitation, PeopleError> {
-        if !self.is_machine(by) {
-            return Err(PeopleError::NeedsMachine);
-        }
-        let mut name = valid_name(&name)?;
-        self.check_not_rpc_user(&name)?;
-        let entrance = self.entrance.get().ok_or(PeopleError::ConsoleOff)?;
-        entrance.origin.check_passkeys()?;
+        let entrance = self.entrance_for(by, &name)?;
+        let name = valid_name(&name)?;
 
         let token = random_token();
         let expires = (self.clock)().saturating_add(INVITATION_SECS);
@@ -199,10 +224,8 @@ impl Directory for People {
             if let Ok(place) = position(list, &name) {
                 let earlier = list.remove(place);
                 if !earlier.passkeys.is_empty() && !replace {
-                    return Err(PeopleError::Enrolled(earlier.name));
+                    return Err(PeopleError::Enrolled { name: earlier.name, roles });
                 }
-                // Approvals are recorded under the earlier spelling.
-                name = earlier.name;
             }
             if list.len() >= MAX_PEOPLE {
                 return Err(PeopleError::TooManyPeople(MAX_PEOPLE));
@@ -213,18 +236,18 @@ impl Directory for People {
         })?;
 
         let link = format!("{}/login/invitation/{token}", entrance.origin);
-        Ok(Invitation { name, link, expires, warnings: entrance.warnings.clone() })
+        Ok(Invitation { name, link, expires, warnings: entrance.warnings.clone(), ..Invitation::default() })
     }
 
-    fn set_roles(&self, by: &str, Rights { name, roles }: Rights) -> Result<shown::Person, PeopleError> {
+    fn check_roles(&self, by: &str, rights: &Rights) -> Result<(), PeopleError> {
+        self.place_for_roles(&self.read()?, by, rights).map(drop)
+    }
+
+    fn set_roles(&self, by: &str, rights: Rights) -> Result<shown::Person, PeopleError> {
         self.change(|list| {
-            let place = position(list, &name)?;
-            let person = &mut list[place];
-            if !self.is_machine(by) && !roles.iter().all(|role| role.is_within(&person.roles)) {
-                return Err(PeopleError::NeedsMachine);
-            }
-            person.roles = roles;
-            Ok(self.shown(person))
+            let place = self.place_for_roles(list, by, &rights)?;
+            list[place].roles = rights.roles;
+            Ok(self.shown(&list[place]))
         })
     }
 
@@ -236,8 +259,9 @@ impl Directory for People {
         self.read().is_ok_and(|list| !list.is_empty())
     }
 
-    fn knows(&self, user: &str) -> bool {
-        self.users.names.contains(user) || self.named(user).is_ok()
+    fn may_still_approve(&self, user: &str) -> bool {
+        let approves = |person: Person| !person.passkeys.is_empty() && Role::Approver.is_within(&person.roles);
+        self.users.names.contains(user) || self.named(user).is_ok_and(approves)
     }
 
     fn password_warning(&self) -> Option<String> {
@@ -289,10 +313,6 @@ fn position(list: &[Person], name: &str) -> Result<usize, PeopleError> {
 fn check_unregistered(list: &[Person], new: &Key) -> Result<(), PasskeyError> {
     let is_known = list.iter().flat_map(|person| &person.passkeys).any(|key| key.id() == new.id());
     if is_known { Err(PasskeyError::Registered) } else { Ok(()) }
-}
-
-fn is_same_name(left: &str, right: &str) -> bool {
-    left.to_lowercase().split_whitespace().eq(right.to_lowercase().split_whitespace())
 }
 
 /// The name of a person or a passkey, with single spaces. The cookie's user begins with `__`.

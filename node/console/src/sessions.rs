@@ -25,11 +25,23 @@ const MAX_OUTCOMES: usize = 32;
 /// How long a login by link counts as presence at the node's machine.
 const PRESENCE: Duration = Duration::from_secs(15 * 60);
 
+const TOKEN_BYTES: usize = 32;
+
 /// 256 random bits in hex.
 pub fn random_token() -> String {
-    let mut bytes = [0; 32];
+    let mut bytes = [0; TOKEN_BYTES];
     rand::rngs::OsRng.fill_bytes(&mut bytes);
     bytes.to_lower_hex_string()
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("This link is incomplete. Copy all of it, including any part on the next line.")]
+pub struct IncompleteLink;
+
+/// The token at the end of a link, without the white space and punctuation that mail and chat programs add.
+pub fn token_of_link(end: &str) -> Result<String, IncompleteLink> {
+    let token: String = end.chars().filter(char::is_ascii_alphanumeric).take(2 * TOKEN_BYTES).collect();
+    if token.len() == 2 * TOKEN_BYTES { Ok(token) } else { Err(IncompleteLink) }
 }
 
 pub fn same_token(left: &str, right: &str) -> bool {

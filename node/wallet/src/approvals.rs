@@ -36,10 +36,7 @@ pub enum ApprovalError {
     Expired,
     #[error("Error: {}", AnswerError::OwnRequest(.0.clone()))]
     OwnRequest(String),
-    #[error(
-        "Error: the user \"{0}\" has approved this request on another member, and this member's policy needs another user to \
-         approve it. Only names are compared, so two people with one name count as one"
-    )]
+    #[error("Error: {}", second_person_needed(.0))]
     SameApprover(String),
     #[error("Error: the request has ended: {ending}{}", if *.is_withdrawn { REJECTION_WITHDRAWN } else { "" })]
     Ended { ending: Ending, is_withdrawn: bool },
@@ -47,6 +44,29 @@ pub enum ApprovalError {
     NoKeys(#[from] NoKeysError),
     #[error(transparent)]
     Database(#[from] DatabaseError),
+}
+
+fn second_person_needed(user: &str) -> String {
+    format!(
+        "A second person must approve here: the user \"{user}\" has approved this request on another member. Only names are \
+         compared, so two people with one name count as one. If one person runs several members, turn off \
+         one_approval_per_user and distinct_approver in this member's policy (Policy → Change caps and limits)."
+    )
+}
+
+/// Warns the reader of an open request if the reader's approval would not count, or if the one given here does not.
+pub(crate) fn second_person_warning(
+    cosigner: &Cosigner,
+    share_state: &EpochState,
+    request: &[u8; 32],
+    reader: Option<String>,
+) -> Option<String> {
+    let others = gate::other_approvers(&cosigner.signer(), share_state, request)?;
+    let mut answers = record::answers(share_state, request).into_iter();
+    let given = answers.find(|answer| answer.member == cosigner.me() && answer.rejection.is_none());
+
+    let mut users = reader.into_iter().chain(given.and_then(|answer| answer.user));
+    users.find(|user| share_state.enforcer().would_count_twice(user, &others)).map(|user| second_person_needed(&user))
 }
 
 /// Applies the operator's answer to an approval request and returns warnings for the operator.

@@ -78,7 +78,8 @@ pub struct Request {
     pub comment: Option<String>,
     /// What the payer was warned of, as the payer reports it.
     pub payer_warnings: IfAny<String>,
-    /// For a change of members: the other wallets that it leaves out, and the guarantees that it ends.
+    /// For a change of members: the other wallets that it leaves out, and the guarantees that it ends. For a payment:
+    /// that a second person must approve.
     pub warnings: IfAny<String>,
     /// The operators' answers, each as its own member reports it.
     pub answers: IfAny<Answer>,

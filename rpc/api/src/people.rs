@@ -105,8 +105,10 @@ pub enum PeopleError {
         "\"{0}\" is the name of an RPC user. Choose another name, or remove that user from the configuration and restart."
     )]
     NameOfRpcUser(String),
-    #[error("\"{0}\" has a passkey already. If all are lost, invite again with \"replace\", which deletes them.")]
-    Enrolled(String),
+    #[error("\"{name}\" has a passkey already.")]
+    Enrolled { name: String, roles: BTreeSet<Role> },
+    #[error("\"{0}\" may no longer approve on this member. Ask its administrator.")]
+    NoApprover(String),
     #[error("This member has no person named \"{0}\". Check the spelling.")]
     Unknown(String),
     #[error("A member has at most {0} people. Remove one first.")]
@@ -117,10 +119,16 @@ pub enum PeopleError {
 pub trait Directory: Send + Sync {
     fn list(&self) -> Result<PeopleList, PeopleError>;
 
-    /// Finds a person, whatever the case of the name.
+    /// Finds a person, whatever the case and Unicode form of the name.
     fn find(&self, name: &str) -> Result<Person, PeopleError>;
 
+    /// Fails if [`Self::invite`] would refuse to replace this person's passkeys.
+    fn check_invitation(&self, by: &str, name: &str) -> Result<(), PeopleError>;
+
     fn invite(&self, by: &str, invited: Rights, replace: bool) -> Result<Invitation, PeopleError>;
+
+    /// Fails if [`Self::set_roles`] would refuse.
+    fn check_roles(&self, by: &str, rights: &Rights) -> Result<(), PeopleError>;
 
     fn set_roles(&self, by: &str, rights: Rights) -> Result<Person, PeopleError>;
 
@@ -129,8 +137,8 @@ pub trait Directory: Send + Sync {
 
     fn has_people(&self) -> bool;
 
-    /// Whether this is an RPC user or a person.
-    fn knows(&self, user: &str) -> bool;
+    /// Whether this is an RPC user, whose roles never change, or a person with a passkey and a role that approves.
+    fn may_still_approve(&self, user: &str) -> bool;
 
     /// The warning that passwords can approve, if they can and there are people.
     fn password_warning(&self) -> Option<String>;
@@ -176,15 +184,21 @@ pub struct Invitation {
     pub link: String,
     /// When it expires (Unix time).
     pub expires: u64,
+    /// With replace: the IDs of the requests whose approval has become a rejection.
+    pub withdrawn: IfAny<Hex>,
+    /// With replace: the request IDs of the person's own payments that still wait.
+    pub waiting: IfAny<Hex>,
     /// Present only if there are any.
     pub warnings: IfAny<String>,
 }
 
-/// `removeperson`.
+/// `removeperson` and `setpersonroles`.
 #[result]
 pub struct Removal {
     /// The IDs of the requests whose approval has become a rejection.
     pub withdrawn: Vec<Hex>,
+    /// If the person may no longer pay: the request IDs of the person's own payments that still wait.
+    pub waiting: Vec<Hex>,
     /// Present only if there are any.
     pub warnings: IfAny<String>,
 }
@@ -200,8 +214,14 @@ impl Query for LogAccess {
     type Reply = ();
 }
 
-/// Durably turns this user's unused approvals into rejections, in all wallets.
-pub struct WithdrawApprovals(pub String);
+/// Durably turns this user's unused approvals into rejections, in all wallets, and finds the user's waiting payments.
+pub struct WithdrawApprovals {
+    pub user: String,
+    /// What these roles allow is left out.
+    pub kept_roles: BTreeSet<Role>,
+    /// What has happened to the user, such as "was removed".
+    pub cause: &'static str,
+}
 
 impl Query for WithdrawApprovals {
     type Reply = Removal;

@@ -1,5 +1,6 @@
 //! Inviting, listing and removing the people who log in with passkeys. The node's [`Directory`] keeps the list.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use keyless_api::people::{Directory, Invitation, PeopleError, PeopleList, Removal, Rights, Role, WithdrawApprovals};
@@ -8,6 +9,7 @@ use tokio::sync::{RwLock, RwLockReadGuard};
 use crate::access_log;
 use crate::args::Args;
 use crate::backend::Ctx;
+use crate::cli::format::shell_word;
 use crate::declaration::prelude::*;
 use crate::error::{Explained, FORBIDDEN, Reason, RpcError};
 use crate::wallet::backend::ask_node;
@@ -23,8 +25,8 @@ pub(super) const METHODS: &[Declaration] = &[
             "Returns a link with which a person creates a passkey for this member's console.",
             "The link works once, within a day, and replaces any earlier one. Only the cookie's user, or -rpcuser, may invite.",
         ])
-        .params(params![NAME, ROLES, opt("replace", Kind::Bool, "Delete the person's passkeys and end their logins.").default("false")])
-        .examples(&[r#"["ann","payer,approver"]"#]),
+        .params(params![NAME, ROLES, opt("replace", Kind::Bool, "End the person's passkeys, logins and unused approvals, as removeperson does.").default("false")])
+        .examples(&[r#"["ann","payer,approver"]"#, r#"["ann","payer,approver",true]"#]),
     own("listpeople", Administrator, Quick, answer!(list_people))
         .category(Category::Control)
         .without_touch()
@@ -32,25 +34,27 @@ pub(super) const METHODS: &[Declaration] = &[
     own("setpersonroles", Administrator, Quick, answer!(set_roles))
         .category(Category::Control)
         .granting_access()
-        .about(&["Replaces a person's roles at once.", "Only the cookie's user, or -rpcuser, may widen them."])
+        .about(&["Replaces a person's roles at once.", "Only the cookie's user, or -rpcuser, may widen them. Unused approvals that the new roles could not give become rejections."])
         .params(params![NAME, ROLES])
         .examples(&[r#"["ann","viewer"]"#]),
     own("removeperson", Administrator, Quick, answer!(remove))
         .category(Category::Control)
-        .about(&["Ends a person's logins, passkeys, invitation and unused approvals on this member."])
+        .about(&["Ends a person's logins, passkeys and invitation on this member.",
+            "Unused approvals become rejections, which can end other people's payments. The person's own payments go on."])
         .params(params![NAME])
         .examples(&[r#"["ann"]"#]),
 ];
 
-/// A removal holds this exclusively, so that no approval slips in between its two writes or after them.
+/// A change of people holds this exclusively, so that no approval slips in between its two writes or after them.
 static APPROVING: RwLock<()> = RwLock::const_new(());
 
-/// Holds off removals while a call approves. Fails if the caller was removed while the call was queued.
+/// Holds off changes of people while a call approves. Fails if the caller lost that right while the call was queued.
 pub(crate) async fn admit_approver(ctx: &Ctx) -> Result<RwLockReadGuard<'static, ()>, Explained> {
     let admitted = APPROVING.read().await;
     // The node's own calls have no user.
-    if !ctx.user.is_empty() && ctx.services.control.people().is_some_and(|people| !people.knows(&ctx.user)) {
-        return Err(explained(&PeopleError::Unknown(ctx.user.clone())));
+    if !ctx.user.is_empty() && ctx.services.control.people().is_some_and(|people| !people.may_still_approve(&ctx.user))
+    {
+        return Err(explained(&PeopleError::NoApprover(ctx.user.clone())));
     }
     Ok(admitted)
 }
@@ -58,14 +62,21 @@ pub(crate) async fn admit_approver(ctx: &Ctx) -> Result<RwLockReadGuard<'static,
 fn explained(error: &PeopleError) -> Explained {
     let message = error.to_string();
     match error {
-        PeopleError::NeedsMachine => Explained::new(RpcError::new(FORBIDDEN, message), Reason::Forbidden),
+        PeopleError::NeedsMachine | PeopleError::NoApprover(_) => {
+            Explained::new(RpcError::new(FORBIDDEN, message), Reason::Forbidden)
+        }
         PeopleError::Storage(_) => Explained::new(RpcError::misc(message), Reason::StorageFailed),
         PeopleError::Damaged(_) | PeopleError::ConsoleOff | PeopleError::UnusableOrigin(_) => {
             Explained::new(RpcError::misc(message), Reason::Failed)
         }
+        PeopleError::Enrolled { name, roles } => {
+            let roles = Vec::from_iter(roles.iter().map(|role| role.name())).join(",");
+            let command = format!("keyless-cli inviteperson {} {roles} true", shell_word(name));
+            let advice = format!("If all are lost or stolen, tick \"Replace them\" in the console, or run: {command}");
+            RpcError::invalid_parameter(format!("{message} {advice}")).into()
+        }
         PeopleError::InvalidName
         | PeopleError::NameOfRpcUser(_)
-        | PeopleError::Enrolled(_)
         | PeopleError::Unknown(_)
         | PeopleError::TooManyPeople(_) => RpcError::invalid_parameter(message).into(),
     }
@@ -92,12 +103,36 @@ fn read_rights(args: &Args) -> Result<Rights, RpcError> {
     Ok(Rights { name: args.str(0)?.to_owned(), roles: args.str(1)?.split(',').map(role).collect::<Result<_, _>>()? })
 }
 
+/// Runs before the list changes, so that a crash leaves no approval of a person who has lost the right to give it.
+async fn withdraw_approvals(
+    ctx: &Ctx,
+    user: &str,
+    kept_roles: BTreeSet<Role>,
+    cause: &'static str,
+) -> Result<Removal, Explained> {
+    let Some(wallets) = &ctx.services.wallets else { return Ok(Removal::default()) };
+    ask_node(wallets.as_ref(), WithdrawApprovals { user: user.to_owned(), kept_roles, cause }).await
+}
+
 async fn invite(ctx: Ctx, args: Args) -> Result<Invitation, Explained> {
     let rights = read_rights(&args)?;
     let roles = Role::describe(&rights.roles);
     let replace = args.opt_bool(2)?.unwrap_or(false);
+
+    let _no_approvals = APPROVING.write().await;
+    let mut removal = Removal::default();
+    if replace {
+        let by = ctx.user.clone();
+        let name = rights.name.clone();
+        on_list(&ctx, move |people| people.check_invitation(&by, &name)).await?;
+        removal = withdraw_approvals(&ctx, &rights.name, BTreeSet::new(), "has lost all passkeys").await?;
+    }
+
     let by = ctx.user.clone();
-    let invitation = on_list(&ctx, move |people| people.invite(&by, rights, replace)).await?;
+    let mut invitation = on_list(&ctx, move |people| people.invite(&by, rights, replace)).await?;
+    invitation.withdrawn = removal.withdrawn;
+    invitation.waiting = removal.waiting;
+    invitation.warnings.extend(removal.warnings);
 
     let lost = if replace { ", and has lost any earlier passkeys" } else { "" };
     access_log::note(&ctx, None, "invite", &format!("\"{}\" was invited as {roles}{lost}", invitation.name)).await;
@@ -108,14 +143,20 @@ async fn list_people(ctx: Ctx, _args: Args) -> Result<PeopleList, Explained> {
     on_list(&ctx, |people| people.list()).await
 }
 
-async fn set_roles(ctx: Ctx, args: Args) -> Result<(), Explained> {
+async fn set_roles(ctx: Ctx, args: Args) -> Result<Removal, Explained> {
     let rights = read_rights(&args)?;
     let roles = Role::describe(&rights.roles);
+
+    let _no_approvals = APPROVING.write().await;
+    let by = ctx.user.clone();
+    let rights = on_list(&ctx, move |people| people.check_roles(&by, &rights).map(|()| rights)).await?;
+    let removal = withdraw_approvals(&ctx, &rights.name, rights.roles.clone(), "may no longer approve it").await?;
+
     let by = ctx.user.clone();
     let person = on_list(&ctx, move |people| people.set_roles(&by, rights)).await?;
 
     access_log::note(&ctx, None, "roles", &format!("\"{}\" is now {roles}", person.name)).await;
-    Ok(())
+    Ok(removal)
 }
 
 async fn remove(ctx: Ctx, args: Args) -> Result<Removal, Explained> {
@@ -123,11 +164,7 @@ async fn remove(ctx: Ctx, args: Args) -> Result<Removal, Explained> {
     let typed = args.str(0)?.to_owned();
     let name = on_list(&ctx, move |people| people.find(&typed)).await?.name;
 
-    // The approvals go first, so that a crash leaves no approval of a person who is off the list.
-    let removal = match &ctx.services.wallets {
-        Some(wallets) => ask_node(wallets.as_ref(), WithdrawApprovals(name.clone())).await?,
-        None => Removal::default(),
-    };
+    let removal = withdraw_approvals(&ctx, &name, BTreeSet::new(), "was removed").await?;
     let detail = format!("\"{name}\" was removed");
     on_list(&ctx, move |people| people.remove(&name)).await?;
 

@@ -242,6 +242,7 @@ fn with_records(
         frozen_by: known.frozen_by,
         earlier_answers: known.earlier_answers.into_iter().map(earlier_answer).collect(),
         comment: known.comment,
+        warnings: known.warnings,
         payer_warnings: known.notes.warnings,
         answers: known.answers.into_iter().map(answer_row).collect(),
         obstacle: known.obstacle,

@@ -1,5 +1,6 @@
 //! People and their passkeys on real nodes, with Chromium's virtual authenticator.
 
+mod leaving;
 mod list;
 mod refusals;
 mod visitor;
@@ -124,9 +125,11 @@ fn people_enrol_pay_approve_once_each_and_leave_without_a_restart() {
     assert_eq!(touches(browser, ann, "Sign and send"), "1");
     approve(browser, ann, "pproved");
 
-    let (ann_elsewhere, _) = &enrol(browser, &invite(third, "Ann", "approver"));
+    let (ann_elsewhere, _) = &enrol(browser, &invite(third, "ANN", "approver"));
     let knows_answer = || third.call("listpaymentrequests", json!([]))[0]["answers"][0]["user"] == "Ann";
     until_true("the third member knows of the approval", DEADLINE, knows_answer);
+    browser.click(ann_elsewhere, "Approvals");
+    browser.wait_for(ann_elsewhere, ".request", "A second person must approve");
     approve(browser, ann_elsewhere, "two people with one name count as one");
     let (bob, _) = &enrol(browser, &invite(second, BOB, "approver"));
     approve(browser, bob, "pproved");
@@ -146,7 +149,7 @@ fn people_enrol_pay_approve_once_each_and_leave_without_a_restart() {
     approve(browser, ann, "pproved");
     browser.evaluate(machine, "window.confirm = () => true");
     browser.click(machine, "Remove");
-    browser.wait_for(machine, "#notices", "Ann is removed from this member, with 1 unused approval.");
+    browser.wait_for(machine, "#notices", "Ann is removed from this member. This member now rejects 1 request");
     browser.wait_for(ann, "h1", "Log in");
     until_true("the payment ends", DEADLINE, || {
         let requests = second.call("listpaymentrequests", json!([]));
@@ -177,6 +180,8 @@ fn a_removal_withdraws_the_approval_of_a_new_machine_in_an_unloaded_wallet() {
         "You have approved the replacement",
     );
 
+    quorum.members[0].restart();
+    let node = &quorum.members[0];
     node.call("unloadwallet", json!(["w"]));
     assert_eq!(node.call("removeperson", json!(["ann"]))["withdrawn"].as_array().unwrap().len(), 1);
     node.call("loadwallet", json!(["w"]));

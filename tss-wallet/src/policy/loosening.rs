@@ -23,7 +23,8 @@ impl FullPolicy {
     }
 
     const fn loses_one_approval_per_user(&self, new: &Self) -> bool {
-        self.extensions.one_approval_per_user && !new.counts_users_once()
+        // `distinct_approver` is no substitute, because it takes two spellings of a name for two users.
+        self.extensions.one_approval_per_user && !new.extensions.one_approval_per_user
     }
 
     /// [`Self::loosenings_on`] a member that no rule names.
@@ -283,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn dropping_one_approval_per_user_loosens_unless_distinct_approver_replaces_it() {
+    fn dropping_one_approval_per_user_loosens_even_if_distinct_approver_replaces_it() {
         let policy = |one_approval_per_user, distinct_approver| {
             let approvals = ApprovalRules { distinct_approver, ..ApprovalRules::default() };
             let extensions = Extensions { one_approval_per_user, ..Extensions::default() };
@@ -295,7 +296,8 @@ mod tests {
 
         assert_eq!(once.loosenings(&neither, &ToString::to_string), ["One user can approve on several members."]);
         assert_eq!(once.tightened_by(&neither), once);
-        for (old, new) in [(&neither, &once), (&once, &distinct)] {
+        assert_eq!(once.tightened_by(&distinct), policy(true, true));
+        for (old, new) in [(&neither, &once), (&once, &policy(true, true))] {
             assert_eq!(old.loosenings(new, &ToString::to_string), [""; 0]);
             assert_eq!(old.tightened_by(new), *new);
         }

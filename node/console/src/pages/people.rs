@@ -17,6 +17,8 @@ use crate::view::layout;
 
 const PATH: &str = "/people";
 
+const APPROVALS_END: &str = "unused approvals become rejections, which can end colleagues' payments.";
+
 pub async fn show(page: Page) -> Response {
     layout::page(&page, "People", content(&page).await).await
 }
@@ -50,7 +52,7 @@ async fn content(page: &Page) -> CallResult<Markup> {
 
 fn row(page: &Page, person: &Person) -> Markup {
     let question =
-        format!("Remove {}? Their logins, passkeys and unused approvals on this member end at once.", person.name);
+        format!("Remove {}? Their logins and passkeys on this member end at once. Their {APPROVALS_END}", person.name);
     html! {
         // The ID keeps an open form with its person when a live update moves the rows.
         tr id={ "person-" (person.name.as_bytes().as_hex()) } {
@@ -70,6 +72,7 @@ fn row(page: &Page, person: &Person) -> Markup {
                     (page.post("/people/roles", "stack", html! {
                         (hidden("person", &person.name))
                         (role_fields(|role| person.roles.iter().any(|held| held == role)))
+                        small { "Without a role that approves, " (APPROVALS_END) }
                         button.primary { "Save roles" }
                     }))
                 }
@@ -118,6 +121,7 @@ fn invitation_form(page: &Page) -> Markup {
         fieldset {
             legend { "If this person has lost all passkeys" }
             label.choice { input type="checkbox" name="replace"; "Replace them, and end the person's logins" }
+            small { "The person's " (APPROVALS_END) }
         }
         button.primary { "Create an invitation" }
     };
@@ -145,19 +149,31 @@ fn chosen_roles(page: &Page) -> CallResult<String> {
     if chosen.is_empty() { Err(CallError::invalid("Choose at least one role.")) } else { Ok(chosen.join(",")) }
 }
 
+/// Confirms a change, and says what became of the person's approvals.
+fn confirmation(change: &str, withdrawn: usize, warnings: &[String]) -> Outcome {
+    if withdrawn == 0 {
+        return Outcome::done(change, warnings);
+    }
+    let requests = count(withdrawn, "request");
+    let next = "See Approvals: a payment that has ended must be sent and approved again.";
+    Outcome::done(format!("{change} This member now rejects {requests} that they had approved. {next}"), warnings)
+}
+
 pub async fn invite(page: Page) -> Response {
     let invited = async {
         let params = json!([page.form.get("name"), chosen_roles(&page)?, page.form.find("replace").is_some()]);
         let invitation: Invitation = page.rpc.call("inviteperson", params).await?;
-        Ok(Outcome::done(format!("{} is invited.", invitation.name), &invitation.warnings).showing(invitation))
+        let change = format!("{} is invited.", invitation.name);
+        Ok(confirmation(&change, invitation.withdrawn.len(), &invitation.warnings).showing(invitation))
     };
     page.finish(PATH, invited.await)
 }
 
 pub async fn set_roles(page: Page) -> Response {
     let changed = async {
-        page.rpc.act("setpersonroles", json!([page.form.get("person"), chosen_roles(&page)?])).await?;
-        Ok(Outcome::done("The roles are in force.", &[]))
+        let removal: Removal =
+            page.rpc.call("setpersonroles", json!([page.form.get("person"), chosen_roles(&page)?])).await?;
+        Ok(confirmation("The roles are in force.", removal.withdrawn.len(), &removal.warnings))
     };
     page.finish(PATH, changed.await)
 }
@@ -165,11 +181,7 @@ pub async fn set_roles(page: Page) -> Response {
 pub async fn remove(page: Page) -> Response {
     let name = page.form.get("person");
     let removed = page.rpc.call::<Removal>("removeperson", json!([name])).await.map(|removal| {
-        let approvals = match removal.withdrawn.len() {
-            0 => String::new(),
-            number => format!(", with {}", count(number, "unused approval")),
-        };
-        Outcome::done(format!("{name} is removed from this member{approvals}."), &removal.warnings)
+        confirmation(&format!("{name} is removed from this member."), removal.withdrawn.len(), &removal.warnings)
     });
     page.finish(PATH, removed)
 }

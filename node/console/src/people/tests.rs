@@ -1,4 +1,3 @@
-use keyless_api::people::Role;
 use tempfile::TempDir;
 
 use super::*;
@@ -60,10 +59,10 @@ fn the_last_passkey_stays_and_none_is_registered_twice() {
 fn a_change_that_cannot_be_written_does_not_apply() {
     let dir = TempDir::new().unwrap();
     let people = open(&dir, VERSION_1, "shop");
-    assert!(people.knows(ANN));
+    assert!(people.may_still_approve(ANN));
     drop(dir);
     assert!(matches!(people.remove(ANN), Err(PeopleError::Storage(_))));
-    assert!(people.knows(ANN));
+    assert!(people.may_still_approve(ANN));
 }
 
 #[test]

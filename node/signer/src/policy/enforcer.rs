@@ -44,7 +44,7 @@ use crate::policy::descriptors::{DescriptorCache, Registered};
 use crate::policy::enforcer::decision::check_still_allowed;
 use crate::policy::enforcer::log_limits::{Decided, LogLimits};
 use crate::policy::enforcer::old_state::PolicyTrust;
-use crate::policy::enforcer::participants::Participants;
+use crate::policy::enforcer::participants::{Participants, is_same_user};
 use crate::policy::enforcer::policy_rows::Scheduled;
 use crate::policy::questions::{Asked, Questions};
 use crate::schema::counter::OwnCounter;
@@ -106,6 +106,10 @@ impl State {
 
     fn counts_users_once(&self) -> bool {
         self.policy.as_ref().is_some_and(FullPolicy::counts_users_once)
+    }
+
+    fn is_same_user(&self, left: &str, right: &str) -> bool {
+        self.policy.as_ref().is_some_and(|policy| is_same_user(policy, left, right))
     }
 
     fn closest_rule(&self, input: &PolicyInput) -> Option<ClosestRule> {

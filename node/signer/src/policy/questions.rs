@@ -155,7 +155,9 @@ impl Questions {
         if self.answer(&request, now) == Some(Ok(()))
             && let Some(approved) = self.all.get(&request)
         {
-            question.rule = format!("{}; agreed before: {}", question.rule, approved.rule);
+            if !question.rule.starts_with(&approved.rule) {
+                question.rule = format!("{}; agreed before: {}", question.rule, approved.rule);
+            }
             question.cover(approved.concerns.iter().flatten());
         }
 

@@ -226,7 +226,7 @@ pub struct Question {
     /// Stored after the other fields, where earlier versions ignore it.
     #[serde(skip)]
     pub membership: Option<Membership>,
-    /// Stored likewise, for a request without `membership`.
+    /// Stored likewise, after any `membership`.
     #[serde(skip)]
     pub users: Users,
     /// Stored after `users`. `None` in the rows of earlier releases, which name their concerns only in `rule`.
@@ -268,7 +268,7 @@ impl Question {
     }
 
     /// Whether it is about a transaction or a message, and not about a change of shares.
-    pub(crate) fn is_for_signature(&self) -> bool {
+    pub fn is_for_signature(&self) -> bool {
         self.txid.is_some() || self.signing_address.is_some()
     }
 
@@ -313,6 +313,7 @@ impl Question {
     /// Encodes the row. Newer fields come last, where earlier releases ignore them.
     pub fn to_row(&self) -> Result<Vec<u8>, EnforcerError> {
         match &self.membership {
+            Some(membership) if self.users != Users::default() => encode(&(self, membership, &self.users)),
             Some(membership) => encode(&(self, membership)),
             None if self.details != Details::default() => {
                 encode(&(self, USERS_TAG, &self.users, &self.concerns, &self.details))
@@ -332,6 +333,8 @@ impl Question {
             let details = if rest.is_empty() { Details::default() } else { postcard::from_bytes(rest).ok()? };
             return Some(Self { users, concerns, details, ..approval });
         }
-        Some(Self { membership: postcard::from_bytes(tail).ok(), ..approval })
+
+        let Ok((membership, users)) = postcard::take_from_bytes(tail) else { return Some(approval) };
+        Some(Self { membership: Some(membership), users: postcard::from_bytes(users).unwrap_or_default(), ..approval })
     }
 }

@@ -25,6 +25,7 @@ use tss_wallet::text::escape_controls;
 use tss_wallet::wallet::ledger::Ledger;
 use tss_wallet::wallet::record::TxRecord;
 
+use crate::approvals::second_person_warning;
 use crate::ledger::SharedLedger;
 use crate::payments::versions;
 use crate::policy::local_cosigners;
@@ -143,6 +144,8 @@ fn payment_context(keys: &Keys, request: &[u8; 32], now: u64) -> Option<Approval
     let mut context = ApprovalContext::default();
     context.may_pay_twice = may_pay_twice(&cosigner.signer(), &share_state, Some(request), &version);
     context.earlier_answers = earlier.into_iter().map(earlier_answer).collect();
+    let reader = keyless_rpc::caller::user().as_deref().map(user_name);
+    context.warnings.extend(second_person_warning(&cosigner, &share_state, request, reader));
     context.notes = payer_notes(&keys.share_state, txid, &question.coordinator);
     if let Some(descriptor) = &question.details.descriptor {
         context.evicted = evicted(&**cosigner.chain(), &share_state, descriptor, txid, &version.inputs);

@@ -97,7 +97,7 @@ pub(super) async fn answer(manager: &WalletManager, query: NodeQuery) {
         NodeQuery::RestoreShare(pending) => pending.answer(restore).await,
         NodeQuery::StorePlan(pending) => pending.answer(store_plan).await,
         NodeQuery::Suspend(pending) => pending.answer(suspend).await,
-        NodeQuery::WithdrawApprovals(pending) => pending.answer(|user| withdraw_approvals(manager, user)).await,
+        NodeQuery::WithdrawApprovals(pending) => pending.answer(|change| withdraw_approvals(manager, change)).await,
     }
 }
 
@@ -113,14 +113,12 @@ async fn log_access(manager: &WalletManager, entry: LogAccess) -> Result<(), Exp
     Ok(logged.await?)
 }
 
-async fn withdraw_approvals(
-    manager: &WalletManager,
-    WithdrawApprovals(user): WithdrawApprovals,
-) -> Result<Removal, Explained> {
+async fn withdraw_approvals(manager: &WalletManager, change: WithdrawApprovals) -> Result<Removal, Explained> {
     let withdrawn = run(manager, async move |this| {
         let mut removal = Removal::default();
         for (keys, _) in all_shares(this) {
-            people::withdraw_approvals(&keys, &user, &mut removal);
+            people::withdraw_approvals(&keys, &change, &mut removal);
+            people::name_waiting_payments(&keys, &change, &mut removal);
         }
         Ok::<_, RpcError>(removal)
     });

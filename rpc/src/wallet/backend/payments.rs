@@ -100,6 +100,8 @@ impl From<RequestCourse> for PaymentRecord {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ApprovalContext {
+    /// Why an approval would not count.
+    pub warnings: Vec<String>,
     /// The transaction overlaps a payment, but does not conflict with every version of it.
     pub may_pay_twice: bool,
     /// Who has frozen the wallet on this member, and why.

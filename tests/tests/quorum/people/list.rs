@@ -8,7 +8,7 @@ use keyless_tests::{Daemon, Options, RpcClient};
 use serde_json::json;
 
 use super::super::roles::{FORBIDDEN, HASH};
-use super::visitor::{Visitor, assert_says};
+use super::visitor::{Device, Visitor, assert_says};
 use super::{DEADLINE, invite, login_link};
 
 fn with_console(port: u16) -> Options {
@@ -63,6 +63,16 @@ fn an_invitation_leads_to_where_passkeys_work() {
     let page = Visitor::open(&by_address(invite(&node, "ann", "viewer")));
     assert_says(&page, "Passkeys do not work at http://127.0.0.1");
     assert_says(&page, &format!("href=\"http://localhost:{port}/login/invitation/"));
+
+    invite(&node, "Zoe\u{308}", "viewer");
+    let link = by_address(invite(&node, "zoë", "payer"));
+    assert_eq!(people(&node), "ann:viewer zoë:payer");
+
+    let (start, end) = link.split_at(link.len() - 20);
+    assert_says(&Visitor::open(&format!("{start}%0D%0A%20{end}/).")), "You are invited");
+    for lost in [1, 64, 68] {
+        assert_says(&Visitor::open(&link[..link.len() - lost]), "This link is incomplete");
+    }
 }
 
 #[test]
@@ -100,21 +110,47 @@ fn a_kill_during_a_change_leaves_the_old_list_or_the_new_one() {
 
     for (method, params, new) in changes {
         let old = people(&node);
-        // Before the file's renaming, and before the sync of its directory.
-        for (calls, count, expected) in [("/^rename", 1, old.as_str()), ("fsync", 2, new)] {
-            let log = tempfile::NamedTempFile::new().unwrap();
-            let mut strace = Command::new("strace");
-            strace.args(["-f", "-o", "/dev/null", "-e", &format!("inject={calls}:signal=KILL:when={count}")]);
-            strace.args(["-p", &node.pid().to_string()]).stdout(Stdio::null()).stderr(log.reopen().unwrap());
-            let mut strace = strace.spawn().unwrap();
-            until_true("strace is attached", DEADLINE, || std::fs::read_to_string(&log).unwrap().contains("attached"));
-
-            let answer = node.rpc().post(&json!({"id": 1, "method": method, "params": params}).to_string());
-            assert!(!matches!(answer, Ok((200, _))), "{method} survived {calls}: {answer:?}");
-            node.wait_end();
-            strace.wait().unwrap();
-            node.start();
-            assert_eq!(people(&node), expected, "{method}, killed at {calls}");
+        for (point, expected) in KILL_POINTS.into_iter().zip([old.as_str(), new]) {
+            kill_during(&mut node, point, |node| {
+                let answer = node.rpc().post(&json!({"id": 1, "method": method, "params": params}).to_string());
+                assert!(!matches!(answer, Ok((200, _))), "{method} survived {point:?}: {answer:?}");
+            });
+            assert_eq!(people(&node), expected, "{method}, killed at {point:?}");
         }
     }
+}
+
+#[test]
+#[cfg_attr(any(lacks = "strace_attach", lacks = "chromium"), ignore = "needs Chromium, strace and the right to attach")]
+fn a_kill_during_an_enrolment_leaves_the_invitation_or_the_passkey() {
+    let mut node = Daemon::start_new(with_console(free_port()));
+    let link = invite(&node, "ann", "viewer");
+    let device = &mut Device::new();
+
+    for (point, is_enrolled) in KILL_POINTS.into_iter().zip([false, true]) {
+        let form = Visitor::enrolment(device, &link);
+        kill_during(&mut node, point, |_| assert_eq!(Visitor::at(&link).post("/login/enrol", &form), ""));
+
+        let ann = &node.call("listpeople", json!([]))["people"][0];
+        assert_eq!(ann["passkeys"][0].is_object(), is_enrolled, "{point:?}");
+        assert_eq!(ann["invited_until"].is_null(), is_enrolled, "{point:?}");
+    }
+}
+
+/// The system calls, and their number, that rename the file and that sync its directory.
+const KILL_POINTS: [(&str, u32); 2] = [("/^rename", 1), ("fsync", 2)];
+
+/// Kills the node before a system call of a change, and starts it again.
+fn kill_during(node: &mut Daemon, (calls, count): (&str, u32), change: impl FnOnce(&Daemon)) {
+    let log = tempfile::NamedTempFile::new().unwrap();
+    let mut strace = Command::new("strace");
+    strace.args(["-f", "-o", "/dev/null", "-e", &format!("inject={calls}:signal=KILL:when={count}")]);
+    strace.args(["-p", &node.pid().to_string()]).stdout(Stdio::null()).stderr(log.reopen().unwrap());
+    let mut strace = strace.spawn().unwrap();
+    until_true("strace is attached", DEADLINE, || std::fs::read_to_string(&log).unwrap().contains("attached"));
+
+    change(node);
+    node.wait_end();
+    strace.wait().unwrap();
+    node.start();
 }

@@ -31,12 +31,13 @@ fn check_invitations(node: &Daemon, device: &mut Device) {
     assert_says(&visitor.post("/login/enrol", &forms[1]), NO_INVITATION);
     assert_says(&Visitor::open(&link), NO_INVITATION);
 
-    node.fail("inviteperson", json!(["Cem", "viewer"])).assert_is(-8, "has a passkey already");
+    node.fail("inviteperson", json!(["Cem", "viewer"])).assert_is(-8, "keyless-cli inviteperson cem viewer true");
     let again = node.call("inviteperson", json!(["cem", "viewer", true]));
     assert!(cem.get("/").starts_with("HTTP/1.1 401"));
     let late = Visitor::enrolment(device, again["link"].as_str().unwrap());
     node.call("setmocktime", json!([again["expires"]]));
     assert_says(&visitor.post("/login/enrol", &late), NO_INVITATION);
+    assert_says(&visitor.post("/login/passkey/begin", "person=cem"), "the invitation has expired");
     assert_eq!(
         node.call("listpeople", json!([]))["people"],
         json!([{"name": "cem", "roles": ["viewer"], "passkeys": []}])

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use bitcoin::OutPoint;
+use keyless_names::is_same_name;
 use tss_wallet::audit::{self, Entry};
 use tss_wallet::policy::Reservation;
 use tss_wallet::store::{Batch, Sync};
@@ -105,16 +106,41 @@ impl PolicyEnforcer {
 
     /// The current user, if the policy counts each user once and the user is among those who approved on other members.
     pub fn repeated_approver(&self, others: &BTreeSet<String>) -> Option<String> {
-        caller::user().filter(|user| others.contains(user) && self.state().counts_users_once())
+        caller::user().filter(|user| self.would_count_twice(user, others))
+    }
+
+    /// Whether the policy counts each user once, and this user is among those who approved on other members.
+    pub fn would_count_twice(&self, user: &str, others: &BTreeSet<String>) -> bool {
+        let state = self.state();
+        state.counts_users_once() && others.iter().any(|other| state.is_same_user(other, user))
     }
 
     /// The requests of any kind that this user has approved, and that have not expired.
     pub fn approved_by(&self, user: &str, now: u64) -> Vec<([u8; 32], Question)> {
         let state = self.state();
         let rows = state.questions.all.iter().filter(|(request, row)| {
-            row.users.answered.as_deref() == Some(user) && state.questions.answer(request, now) == Some(Ok(()))
+            row.users.answered.as_deref().is_some_and(|approver| is_same_name(approver, user))
+                && state.questions.answer(request, now) == Some(Ok(()))
         });
         rows.map(|(request, row)| (*request, row.clone())).collect()
+    }
+
+    /// Durably forgets the approval of a request that has ended, so that a retry is put to the operator again.
+    pub fn forget_approval(&self, request: &[u8; 32], reason: &str, now: u64) -> Result<(), StateError> {
+        let mut state = self.state();
+        let approved = state.questions.all.get(request).filter(|row| row.answer == Some(Answer::Approved));
+        let Some(mut row) = approved.cloned() else { return Ok(()) };
+
+        // The row becomes that of a question which nobody has answered in time.
+        row.answer = None;
+        row.users.answered = None;
+        row.expires = now;
+
+        let mut batch = Batch::new();
+        batch.put(Family::Claims, row_key(request), row.to_row().map_err(|error| self.failed(error))?);
+        self.write_answer(&mut state, batch, &answer_entry(request, &row, now, "withdraw", reason.to_owned()))?;
+        state.questions.all.insert(*request, row);
+        Ok(())
     }
 
     /// Durably forgets the operator's rejection, so that the same request would be put to the operator again. Returns false
@@ -222,7 +248,7 @@ impl PolicyEnforcer {
         let needs_another = answer == Answer::Approved && state.wants_distinct_approver();
         if needs_another
             && let Some(user) = &users.answered
-            && users.asked.contains(user)
+            && users.asked.iter().any(|asker| state.is_same_user(asker, user))
         {
             return Err(AnswerError::OwnRequest(user.clone()));
         }

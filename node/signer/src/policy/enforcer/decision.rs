@@ -149,7 +149,9 @@ impl PolicyEnforcer {
             Verdict::Ask { rule, why } => {
                 // The question stores what the operator is shown, because an approval covers only that.
                 let concerns = concerns_of(participants, why);
-                let shown = Vec::from_iter(concerns.iter().map(Concern::to_string)).join("; ");
+                let is_approved = state.questions.answer(&input.request, entry.time) == Some(Ok(()));
+                let barred = barred_approver(state, input, participants).filter(|_| is_approved);
+                let shown = Vec::from_iter(concerns.iter().map(Concern::to_string).chain(barred)).join("; ");
                 question.rule = if shown.is_empty() { rule } else { format!("{rule}: {shown}") };
                 question.concerns = Some(concerns);
                 question.users.asked = Vec::from_iter(participants.user_on(&participants.me).map(str::to_owned));
@@ -311,19 +313,25 @@ fn with_answer(state: &State, input: &PolicyInput, participants: &Participants, 
 fn approval_counts(state: &State, input: &PolicyInput, participants: &Participants, doubt: Option<Denial>) -> bool {
     let Some(question) = state.questions.all.get(&input.request) else { return false };
 
-    // One person must not fill two of the roles that the policy keeps apart.
-    if let Some(approver) = &question.users.answered {
-        let has_asked =
-            question.users.asked.contains(approver) || participants.user_on(&participants.me) == Some(approver);
-        if has_asked && state.wants_distinct_approver() {
-            return false;
-        }
-        if participants.has_approved_elsewhere(approver) && state.counts_users_once() {
-            return false;
-        }
-    }
+    barred_approver(state, input, participants).is_none()
+        && concerns_of(participants, doubt).iter().all(|concern| question.shows(concern))
+}
 
-    concerns_of(participants, doubt).iter().all(|concern| question.shows(concern))
+/// The reason to ask again, if the user who has answered fills two of the roles that the policy keeps apart.
+fn barred_approver(state: &State, input: &PolicyInput, participants: &Participants) -> Option<String> {
+    let policy = state.policy.as_ref()?;
+    let users = &state.questions.all.get(&input.request)?.users;
+    let approver = users.answered.as_deref()?;
+
+    let mut askers = users.asked.iter().map(String::as_str).chain(participants.user_on(&participants.me));
+    let other_role = if state.wants_distinct_approver() && askers.any(|asker| state.is_same_user(asker, approver)) {
+        "made the request"
+    } else if state.counts_users_once() && participants.has_approved_elsewhere(policy, approver) {
+        "has also approved on another member"
+    } else {
+        return None;
+    };
+    Some(format!("a second person must approve, because \"{approver}\" {other_role}"))
 }
 
 /// Checks that the policy and the answers allow releasing a partial signature at `now`.

@@ -2,12 +2,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use keyless_names::is_same_name;
 use tss_wallet::MemberId;
 use tss_wallet::policy::{Denial, FullPolicy};
 
 use crate::schema::approval::Concern;
 use crate::wire::approval::COOKIE_USER;
 use crate::wire::refusal::peer_name;
+
+/// Whether a policy takes two names for one user. `distinct_approver` alone compares them exactly, as it was released.
+pub(super) fn is_same_user(policy: &FullPolicy, left: &str, right: &str) -> bool {
+    if policy.extensions.one_approval_per_user { is_same_name(left, right) } else { left == right }
+}
 
 /// Who has asked for a request and who has approved it, as far as this member knows.
 #[derive(Debug, Clone)]
@@ -51,15 +57,17 @@ impl Participants {
     }
 
     /// Whether a user has approved on another member than this one.
-    pub(super) fn has_approved_elsewhere(&self, user: &str) -> bool {
-        self.other_approvers.iter().flatten().any(|other| other == user)
-            || self.gave_approval(user, |other| *other != self.me)
+    pub(super) fn has_approved_elsewhere(&self, policy: &FullPolicy, user: &str) -> bool {
+        self.other_approvers.iter().flatten().any(|other| is_same_user(policy, other, user))
+            || self.gave_approval(policy, user, |other| *other != self.me)
     }
 
     /// Whether a user has given the signed approval of one of these members.
-    fn gave_approval(&self, user: &str, is_among: impl Fn(&MemberId) -> bool) -> bool {
+    fn gave_approval(&self, policy: &FullPolicy, user: &str, is_among: impl Fn(&MemberId) -> bool) -> bool {
         let is_one_person = self.other_approvers.is_some() && user != COOKIE_USER;
-        is_one_person && self.approvals.iter().any(|(member, by)| is_among(member) && by.as_deref() == Some(user))
+        let is_user = |name: &str| is_same_user(policy, name, user);
+        is_one_person
+            && self.approvals.iter().any(|(member, by)| is_among(member) && by.as_deref().is_some_and(is_user))
     }
 
     /// Those of `required` whose approvals are still to come.
@@ -87,10 +95,11 @@ impl Participants {
             return None;
         }
         let user = self.approvals.get(member)?.as_deref()?;
-        if policy.restrictions.approvals.distinct_approver && self.user_on(member) == Some(user) {
+        let has_asked = self.user_on(member).is_some_and(|asker| is_same_user(policy, asker, user));
+        if policy.restrictions.approvals.distinct_approver && has_asked {
             return denial(&format!(" by another user than \"{user}\", who made the request"));
         }
-        if self.gave_approval(user, |other| other != member && required.contains(other)) {
+        if self.gave_approval(policy, user, |other| other != member && required.contains(other)) {
             return denial(&format!(" by another user than \"{user}\", who has also approved it on another member"));
         }
         None

@@ -121,13 +121,32 @@ async fn one_owner_approves_on_two_members_only_without_one_approval_per_user() 
         assert!(approve_as("ann", &wallets[1]).await);
 
         // The member that pays lacks the setting, so it takes her second approval.
-        assert!(approve_as("ann", &wallets[0]).await);
+        assert!(approve_as("Ann", &wallets[0]).await);
         if counts_once {
             sleep(A_WHILE).await;
             assert_eq!(cluster.chain.mempool_len(), 0);
+            let request = &call(&cluster, 1, "listpendingapprovals", json!([])).await[0];
+            assert_eq!(
+                request["rule"].as_str().unwrap().matches("a second person must approve, because \"ann\"").count(),
+                1
+            );
+            assert!(request["warnings"].to_string().contains("A second person must approve"), "{request}");
             assert!(approve_as("ben", &wallets[1]).await, "the request is open again");
         }
         agreed(&cluster, RequestState::Paid).await;
         cluster.shutdown().await;
     }
+}
+
+#[keyless_sim::test]
+async fn distinct_approver_alone_compares_names_exactly() {
+    let (cluster, wallets) = funded().await;
+    for index in 0..3 {
+        ask_always(&cluster, index, true).await;
+    }
+    pay_as("ann", &wallets[0]).await;
+    assert!(approve_as("Ann", &wallets[0]).await);
+    assert!(approve_as("ANN", &wallets[1]).await);
+    agreed(&cluster, RequestState::Paid).await;
+    cluster.shutdown().await;
 }
