@@ -1,0 +1,332 @@
+//! Each of the four machines yields a partial signature only after the veto, the last check and the durable write.
+
+use std::future::pending;
+use std::time::Duration;
+
+use bitcoin::secp256k1::{Message, Secp256k1, XOnlyPublicKey};
+use bitcoin::sighash::{Prevouts, SighashCache};
+use bitcoin::{EcdsaSighashType, TapSighashType};
+use keyless_signer::env::entropy;
+use keyless_signer::machine::{AnswerError, Attempt, Coordination, KeptUnlocked, MachineError, Rounds, answer};
+use keyless_signer::wire::refusal::Refusal;
+use tokio::time::timeout;
+use tss_wallet::wallet::keychain::AddressType;
+use tss_wallet::{EcdsaMode, Outgoing, PartyIndex, SessionId, Signature};
+
+use crate::member::{Member, Payment, wallet};
+
+const VETO: Refusal = Refusal::CoinTaken(0);
+/// A driver drops a machine's future after this much virtual time.
+const DEADLINE: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Clone, Copy)]
+enum Machine {
+    JoinedRounds,
+    CoordinatedRounds,
+    Answer,
+    Roast,
+}
+
+const MACHINES: [Machine; 4] = [Machine::JoinedRounds, Machine::CoordinatedRounds, Machine::Answer, Machine::Roast];
+
+/// What happens while a machine runs its driver's veto.
+#[derive(Clone, Copy)]
+enum Veto {
+    Passes,
+    PassesAfterFreeze,
+    Fails,
+    Hangs,
+}
+
+/// Why a machine has yielded nothing.
+#[derive(Debug, Clone, PartialEq)]
+enum Stop {
+    Refused(Refusal),
+    Dropped,
+}
+
+impl From<MachineError> for Stop {
+    fn from(error: MachineError) -> Self {
+        match error {
+            MachineError::Refused(refusal) | MachineError::Vetoed(refusal) => Self::Refused(refusal),
+            MachineError::Protocol(error) => panic!("{error}"),
+        }
+    }
+}
+
+impl From<AnswerError> for Stop {
+    fn from(error: AnswerError) -> Self {
+        match error {
+            AnswerError::Refused(refusal) => Self::Refused(refusal),
+            AnswerError::Nonces(error) => panic!("{error}"),
+        }
+    }
+}
+
+async fn until_deadline<T>(step: impl Future<Output = Result<T, impl Into<Stop>>>) -> Result<T, Stop> {
+    timeout(DEADLINE, step).await.map_err(|_| Stop::Dropped)?.map_err(Into::into)
+}
+
+/// One member's part in signing one payment.
+#[derive(Clone, Copy)]
+struct Driver<'a> {
+    member: &'a Member,
+    payment: &'a Payment,
+    veto: Veto,
+}
+
+impl Driver<'_> {
+    fn party(self) -> PartyIndex {
+        self.member.signer.me()
+    }
+
+    async fn veto(self) -> Result<(), Refusal> {
+        match self.veto {
+            Veto::Passes => {}
+            Veto::PassesAfterFreeze => self.member.freeze(),
+            Veto::Fails => return Err(VETO),
+            Veto::Hangs => pending().await,
+        }
+        Ok(())
+    }
+
+    /// Runs at the moment when a machine yields a partial signature.
+    fn assert_recorded(self) {
+        let Self { member, payment, .. } = self;
+        let enforcer = member.signer.enforcer();
+        assert_eq!(enforcer.synced_count(), enforcer.count());
+        assert_eq!(member.announced.take(), [enforcer.count()], "the counter is announced after the sync");
+
+        let txid = payment.tx.compute_txid();
+        assert!(enforcer.has_signed(&txid).unwrap());
+        let has_limit = !enforcer.policy().policy.unwrap().limits.is_empty();
+        assert_eq!(enforcer.is_charged(&member.check(member.id(), payment).request), has_limit);
+        if let Some(key) = &payment.idempotency_key {
+            assert_eq!(member.signer.payments().payment(key).unwrap().unwrap().txid, txid);
+        }
+    }
+
+    async fn receive(
+        self,
+        rounds: &mut Rounds<'_>,
+        from: PartyIndex,
+        message: &Outgoing,
+    ) -> Result<Vec<Outgoing>, Stop> {
+        let reply = until_deadline(rounds.receive(from, &message.body, async || self.veto().await)).await?;
+        if reply.has_partial_signature {
+            self.assert_recorded();
+        }
+        Ok(reply.send(|messages| messages).unwrap().unwrap_or_default())
+    }
+}
+
+fn attempt(members: [&Member; 2]) -> Attempt {
+    let mut signers = members.map(|member| member.signer.me()).to_vec();
+    signers.sort();
+    Attempt { session: SessionId(entropy::bytes()), signers }
+}
+
+async fn sign_in_rounds(coordinator: Driver<'_>, cosigner: Driver<'_>) -> Result<Vec<Signature>, Stop> {
+    let attempt = attempt([coordinator.member, cosigner.member]);
+    let unlocked = KeptUnlocked::default();
+    let permit = coordinator.member.permit(coordinator.member.id(), coordinator.payment).await;
+    let (coordinated, to_cosigner) =
+        Coordination::new(coordinator.member, permit, &unlocked).rounds(&attempt, EcdsaMode::V2)?;
+    let permit = cosigner.member.permit(coordinator.member.id(), cosigner.payment).await;
+    let (joined, to_coordinator) = Rounds::join(cosigner.member, permit, &attempt, EcdsaMode::V2)?;
+
+    // Delivery goes on after a stop, so a stopped machine also gets the other signer's partial signature.
+    let drivers = [coordinator, cosigner];
+    let mut machines = [coordinated, joined];
+    let mut inboxes = [to_coordinator, to_cosigner];
+    let mut stops = [None, None];
+    while let Some(to) = inboxes.iter().position(|inbox| !inbox.is_empty()) {
+        let from = 1 - to;
+        let message = inboxes[to].remove(0);
+        match drivers[to].receive(&mut machines[to], drivers[from].party(), &message).await {
+            Ok(replies) => {
+                assert_eq!(stops[to], None, "a stopped machine takes no message");
+                inboxes[from].extend(replies);
+            }
+            Err(stop) => {
+                stops[to].get_or_insert(stop);
+            }
+        }
+    }
+
+    let finished = machines.map(|machine| machine.finished());
+    if let Some(stop) = stops.into_iter().flatten().next() {
+        assert_eq!(finished, [None, None]);
+        return Err(stop);
+    }
+    assert_eq!(finished[0], finished[1]);
+    Ok(finished[0].clone().unwrap())
+}
+
+async fn sign_in_one_round(
+    coordinator: Driver<'_>,
+    cosigner: Driver<'_>,
+    unlocked: &KeptUnlocked,
+) -> Result<Vec<Signature>, Stop> {
+    let attempt = attempt([coordinator.member, cosigner.member]);
+    let permit = coordinator.member.permit(coordinator.member.id(), coordinator.payment).await;
+    let coordination = Coordination::new(coordinator.member, permit, unlocked);
+    let mut roast = coordination.roast()?;
+
+    let issuer = cosigner.member.signer.secret().nonce_issuer(coordinator.member.id()).unwrap();
+    assert!(roast.offer(cosigner.party(), issuer.issue(1, 0).unwrap()).unwrap());
+    let started = roast.start(attempt.session, &[cosigner.party()]).unwrap();
+
+    let permit = cosigner.member.permit(coordinator.member.id(), cosigner.payment).await;
+    let answering = answer(cosigner.member, permit, &attempt, &started.commitments, async || cosigner.veto().await);
+    let (partial, _) = until_deadline(answering).await?;
+    cosigner.assert_recorded();
+
+    let mut receive = async |driver: Driver<'_>| {
+        timeout(DEADLINE, roast.receive(attempt.session, cosigner.party(), &partial, async || driver.veto().await))
+            .await
+    };
+    let stop = match receive(coordinator).await {
+        Ok(Ok(signatures)) => {
+            coordinator.assert_recorded();
+            return Ok(signatures.unwrap());
+        }
+        Ok(Err(error)) => error.into(),
+        Err(_) => Stop::Dropped,
+    };
+    assert!(!matches!(receive(coordinator).await, Ok(Ok(Some(_)))), "a repeated answer does not get around the stop");
+    Err(stop)
+}
+
+impl Machine {
+    fn payment(self, member: &Member) -> Payment {
+        member.payment(match self {
+            Self::JoinedRounds | Self::CoordinatedRounds => AddressType::Bech32,
+            Self::Answer | Self::Roast => AddressType::Bech32m,
+        })
+    }
+
+    /// `tested` runs this machine, and `peer` its counterpart.
+    async fn sign(self, tested: Driver<'_>, peer: &Member) -> Result<Vec<Signature>, Stop> {
+        let peer = Driver { member: peer, veto: Veto::Passes, ..tested };
+        match self {
+            Self::JoinedRounds => sign_in_rounds(peer, tested).await,
+            Self::CoordinatedRounds => sign_in_rounds(tested, peer).await,
+            Self::Answer => sign_in_one_round(peer, tested, &KeptUnlocked::default()).await,
+            Self::Roast => sign_in_one_round(tested, peer, &KeptUnlocked::default()).await,
+        }
+    }
+}
+
+/// Verifies with libsecp256k1, against a sighash that the signer has not computed.
+fn assert_valid(member: &Member, payment: &Payment, signatures: &[Signature]) {
+    let Payment { tx, coin, key, .. } = payment;
+    let secp = Secp256k1::verification_only();
+    let mut sighashes = SighashCache::new(tx);
+    match signatures {
+        [Signature::Ecdsa { signature, .. }] => {
+            let hash = sighashes.p2wpkh_signature_hash(0, &coin.script_pubkey, coin.value, EcdsaSighashType::All);
+            let key = member.signer.keys().derive(*key).unwrap().public_key;
+            secp.verify_ecdsa(&Message::from(hash.unwrap()), signature, &key).unwrap();
+        }
+        [Signature::Schnorr(signature)] => {
+            let hash = sighashes.taproot_key_spend_signature_hash(0, &Prevouts::All(&[coin]), TapSighashType::All);
+            let key = XOnlyPublicKey::from_slice(&coin.script_pubkey.as_bytes()[2..]).unwrap();
+            secp.verify_schnorr(signature, &Message::from(hash.unwrap()), &key).unwrap();
+        }
+        _ => panic!("one input has one signature"),
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_machine_signs_validly_after_its_records_are_synced_and_announced() {
+    let [member, peer] = &wallet();
+    for (has_limit, has_key) in [(false, false), (false, true), (true, false), (true, true)] {
+        if has_limit {
+            member.limit_to_payments(8);
+        }
+        for machine in MACHINES {
+            let idempotency_key = has_key.then(|| format!("{machine:?} {has_limit}"));
+            let payment = &Payment { idempotency_key, ..machine.payment(member) };
+            let signatures = machine.sign(Driver { member, payment, veto: Veto::Passes }, peer).await.unwrap();
+            assert_valid(member, payment, &signatures);
+        }
+    }
+}
+
+/// The limit has room for one payment, so a stopped request that kept its reservation would refuse the next one.
+async fn assert_each_machine_stops_uncharged(veto: Veto, stop: Stop) {
+    let [member, peer] = &wallet();
+    member.limit_to_payments(1);
+    for machine in MACHINES {
+        let key = format!("{machine:?}");
+        let payment = &Payment { idempotency_key: Some(key.clone()), ..machine.payment(member) };
+        assert_eq!(machine.sign(Driver { member, payment, veto }, peer).await, Err(stop.clone()), "{machine:?}");
+
+        let signer = &member.signer;
+        assert!(!signer.enforcer().is_charged(&member.check(member.id(), payment).request), "{machine:?}");
+        assert!(!signer.enforcer().has_signed(&payment.tx.compute_txid()).unwrap(), "{machine:?}");
+        assert_eq!(signer.payments().payment(&key).unwrap(), None, "{machine:?}");
+        signer.freezes().lift().unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_machine_yields_after_a_freeze_that_follows_the_permit() {
+    assert_each_machine_stops_uncharged(Veto::PassesAfterFreeze, Stop::Refused(Refusal::Frozen)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_machine_yields_or_charges_after_a_veto() {
+    assert_each_machine_stops_uncharged(Veto::Fails, Stop::Refused(VETO)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_machine_yields_after_its_future_is_dropped_during_the_veto() {
+    assert_each_machine_stops_uncharged(Veto::Hangs, Stop::Dropped).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn coordination_refuses_the_permit_for_another_members_request() {
+    let [member, peer] = &wallet();
+    let permit = member.permit(peer.id(), &member.payment(AddressType::Bech32m)).await;
+    let unlocked = KeptUnlocked::default();
+    let coordination = Coordination::new(member, permit, &unlocked);
+
+    assert!(matches!(coordination.roast(), Err(MachineError::Refused(Refusal::NotASigner))));
+    let rounds = coordination.rounds(&attempt([member, peer]), EcdsaMode::V2);
+    assert!(matches!(rounds, Err(MachineError::Refused(Refusal::NotASigner))));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_kept_share_is_not_lent_to_another_wallet_or_member() {
+    let [member, peer] = &wallet();
+    let [in_other_wallet] = &wallet();
+    for borrower in [peer, in_other_wallet] {
+        let unlocked = KeptUnlocked::default();
+        assert!(unlocked.ecdsa_modes(&member.signer).is_some());
+        let permit = borrower.permit(borrower.id(), &borrower.payment(AddressType::Bech32m)).await;
+        borrower.signer.secret().lock();
+
+        let coordination = Coordination::new(borrower, permit, &unlocked);
+        assert!(matches!(coordination.roast(), Err(MachineError::Refused(Refusal::Locked))));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_kept_share_signs_in_a_locked_wallet_until_it_is_forgotten() {
+    let [member, peer] = &wallet();
+    let payment = &member.payment(AddressType::Bech32m);
+    let [coordinator, cosigner] = [member, peer].map(|member| Driver { member, payment, veto: Veto::Passes });
+    let is_in_memory = member.signer.secret().memory_probe();
+    let unlocked = KeptUnlocked::default();
+    assert!(unlocked.ecdsa_modes(&member.signer).is_some());
+
+    member.signer.secret().lock();
+    assert_valid(member, payment, &sign_in_one_round(coordinator, cosigner, &unlocked).await.unwrap());
+    assert!(is_in_memory());
+
+    unlocked.forget();
+    assert!(!is_in_memory());
+    assert_eq!(sign_in_one_round(coordinator, cosigner, &unlocked).await, Err(Stop::Refused(Refusal::Locked)));
+}
