@@ -89,7 +89,7 @@ impl Chain for FakeChain {
     }
 }
 
-/// Finds every transaction fully signed, and supports nothing else.
+/// Finds every transaction fully signed and every descriptor valid. It supports nothing else.
 #[derive(Debug)]
 struct FakeEngine;
 
@@ -124,8 +124,21 @@ impl Satisfier for FakeEngine {
 }
 
 impl ScriptEngine for FakeEngine {
-    fn inspect(&self, _: &str) -> Result<Vec<DescriptorFacts>, EngineError> {
-        unsupported()
+    fn inspect(&self, text: &str) -> Result<Vec<DescriptorFacts>, EngineError> {
+        let branch = |number| DescriptorFacts {
+            normalized: text.replace("<0;1>", number),
+            expands: true,
+            ranged: true,
+            single_type: true,
+            has_scripts: true,
+            has_private_keys: false,
+            has_all_private_keys: false,
+            output_type: None,
+            warnings: Vec::new(),
+            plain_keys: Vec::new(),
+            hd_keys: Vec::new(),
+        };
+        Ok(vec![branch("0"), branch("1")])
     }
 
     fn private_keys(&self, _: &str, _: Range<u32>) -> Result<Vec<PrivateKeys>, EngineError> {

@@ -11,8 +11,9 @@ use keyless_signer::machine::{AnswerError, Attempt, Coordination, KeptUnlocked, 
 use keyless_signer::wire::refusal::Refusal;
 use tokio::time::timeout;
 use tss_wallet::wallet::keychain::AddressType;
-use tss_wallet::{EcdsaMode, Outgoing, PartyIndex, SessionId, Signature};
+use tss_wallet::{EcdsaMode, Outgoing, PartyIndex, SessionId, SignError, Signature};
 
+use crate::fakes::NOW;
 use crate::member::{Member, Payment, wallet};
 
 const VETO: Refusal = Refusal::CoinTaken(0);
@@ -329,4 +330,35 @@ async fn a_kept_share_signs_in_a_locked_wallet_until_it_is_forgotten() {
     unlocked.forget();
     assert!(!is_in_memory());
     assert_eq!(sign_in_one_round(coordinator, cosigner, &unlocked).await, Err(Stop::Refused(Refusal::Locked)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_verifier_refuses_the_signature_of_another_payment() {
+    let [member, peer] = &wallet();
+    let payment = &member.payment(AddressType::Bech32m);
+    let signatures = Machine::Roast.sign(Driver { member, payment, veto: Veto::Passes }, peer).await.unwrap();
+
+    let verifier = KeptUnlocked::default().verifier(&member.signer).unwrap();
+    let is_signed = |payment: &Payment| verifier.verify(&member.check(member.id(), payment).items, &signatures).is_ok();
+    assert!(is_signed(payment));
+    assert!(!is_signed(&member.payment(AddressType::Bech32m)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_ban_stops_open_and_new_ecdsa_attempts_but_no_schnorr_signature() {
+    let [member, peer] = &wallet();
+    let permit = member.permit(member.id(), &member.payment(AddressType::Bech32)).await;
+    let unlocked = KeptUnlocked::default();
+    let coordination = Coordination::new(member, permit, &unlocked);
+    let start = || coordination.rounds(&attempt([member, peer]), EcdsaMode::V2);
+    let (mut open, _) = start().unwrap();
+
+    member.signer.ban(peer.signer.me(), String::new(), NOW).unwrap();
+    let step: Result<_, MachineError> = open.receive(peer.signer.me(), &[], async || Ok(())).await;
+    assert!(matches!(step, Err(MachineError::Protocol(SignError::Banned(_)))));
+    assert!(matches!(start(), Err(MachineError::Protocol(SignError::Banned(_)))));
+
+    let payment = &member.payment(AddressType::Bech32m);
+    let signatures = Machine::Roast.sign(Driver { member, payment, veto: Veto::Passes }, peer).await.unwrap();
+    assert_valid(member, payment, &signatures);
 }

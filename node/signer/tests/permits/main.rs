@@ -2,8 +2,14 @@
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 mod ancestors;
+mod approvals;
+mod descriptors;
 mod fakes;
 mod gate;
 mod machines;
 mod member;
+mod records;
+mod rosters;
 mod secrets;
+mod state;
+mod treasury;

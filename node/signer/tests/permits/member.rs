@@ -19,11 +19,13 @@ use keyless_signer::validate::checked::Checked;
 use keyless_signer::validate::summary::Requester;
 use keyless_signer::wire::approval::Provenance;
 use keyless_signer::wire::blob::Blob;
+use keyless_signer::wire::facts::Topic;
 use keyless_signer::wire::freeze::Freeze;
 use keyless_signer::wire::lease::LeaseRange;
 use keyless_signer::wire::refusal::Refusal;
 use keyless_signer::wire::subject::{InputKey, Subject};
 use parking_lot::Mutex;
+use serde::Serialize;
 use tempfile::TempDir;
 use tss_wallet::policy::{Limit, Policy, Restrictions};
 use tss_wallet::seal::KdfParams;
@@ -82,6 +84,8 @@ pub struct Member {
     pub replica: Arc<FakeReplica>,
     /// The durable signing counter at each announcement.
     pub announced: RefCell<Vec<u64>>,
+    /// This member's signers of other wallets.
+    pub other_wallets: Vec<Arc<EpochSigner>>,
     idempotency_lock: Mutex<()>,
     dir: TempDir,
 }
@@ -104,7 +108,7 @@ impl Member {
         let open_replica = |_| Ok(FakeReplica::default());
         let (signer, replica) =
             EpochSigner::open("w", dir.path(), db, &key_file, identity.member_id(), open_replica).unwrap();
-        assert!(signer.secret().unlock(PASSPHRASE).unwrap());
+        signer.secret().unlock(PASSPHRASE).unwrap();
 
         Self {
             signer: Arc::new(signer),
@@ -112,6 +116,7 @@ impl Member {
             chain: FakeChain::default(),
             replica,
             announced: RefCell::default(),
+            other_wallets: Vec::new(),
             idempotency_lock: Mutex::default(),
             dir,
         }
@@ -136,6 +141,11 @@ impl Member {
         self.edit_policy(|policy| {
             policy.limits = vec![Limit { amount: Amount::ONE_BTC * count, window_seconds: 3_600 }]
         });
+    }
+
+    /// Adds an entry to this member's copy of a request's record.
+    pub fn learn(&self, author: MemberId, prefix: &[u8], request: &[u8; 32], value: &impl Serialize) {
+        self.replica.publish(author, Topic::REQUEST, &[prefix, request].concat(), value);
     }
 
     pub fn freeze(&self) {
@@ -184,7 +194,7 @@ impl Node for Member {
     }
 
     fn signers(&self) -> Vec<Arc<EpochSigner>> {
-        vec![Arc::clone(&self.signer)]
+        self.other_wallets.iter().chain([&self.signer]).cloned().collect()
     }
 
     fn idempotency_lock(&self) -> &Mutex<()> {

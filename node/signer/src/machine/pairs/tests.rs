@@ -7,11 +7,13 @@ use std::thread;
 use parking_lot::Mutex;
 use tss_wallet::wallet::keychain::{AddressType, Branch, ChainId, KeyId};
 use tss_wallet::{
-    Dkg, DkgParams, EcdsaMode, KeyShare, Recipient, Roster, SessionId, SignItem, SigningIdentity, Split, WalletId,
+    Dkg, DkgParams, EcdsaMode, KeyShare, Recipient, Roster, SessionId, ShareStore, SignItem, SigningIdentity, Split,
+    WalletDb, WalletId,
 };
 
 use super::*;
-use crate::state::bans::PairLocks;
+use crate::policy::enforcer::PolicyEnforcer;
+use crate::state::bans::{PairBans, PairLocks};
 
 /// One member's locks and bans.
 #[derive(Default)]
@@ -167,4 +169,17 @@ fn two_cheaters_in_one_round_are_both_banned_under_their_locks() {
     assert_eq!([results.next(), results.next()], [Some(Ok(Vec::new())), Some(Err(Verdict::Ban))]);
     assert_eq!((&member).banned(), BTreeSet::from([party(2), party(3)]));
     assert_eq!(*member.locked_at_ban.lock(), [true, true]);
+}
+
+#[test]
+fn all_sessions_of_a_wallet_get_the_same_lock_for_a_pair() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = Arc::new(WalletDb::open(dir.path()).unwrap());
+    let enforcer = Arc::new(PolicyEnforcer::open(Arc::clone(&db), bitcoin::Network::Regtest).unwrap());
+    let bans = PairBans::open(&ShareStore::new(db, MemberId([1; 32])), &enforcer).unwrap();
+
+    let [held, same_pair, other_pair] = [2, 2, 3].map(|peer| bans.pair_locks().of(MemberId([peer; 32])));
+    let _guard = held.lock();
+    assert!(same_pair.is_locked());
+    assert!(!other_pair.is_locked());
 }
