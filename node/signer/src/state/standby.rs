@@ -20,7 +20,7 @@ struct Hold {
 pub struct Standby(Mutex<Option<Hold>>);
 
 impl Standby {
-    /// Begins a hold. The share signs nothing until [`Self::release`].
+    /// Begins a hold. The share signs nothing until [`Self::end_hold`].
     pub fn hold(&self) {
         *self.0.lock() = Some(Hold::default());
     }
