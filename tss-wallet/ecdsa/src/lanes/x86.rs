@@ -26,7 +26,7 @@ pub(crate) enum Vectors {
 }
 
 impl Vectors {
-    /// The widest comes first.
+    /// The fastest comes first.
     pub fn offered() -> impl Iterator<Item = Self> {
         [V4::try_new().map(Self::Avx512), V3::try_new().map(Self::Avx2), V1::try_new().map(Self::Sse2)]
             .into_iter()
@@ -110,7 +110,9 @@ macro_rules! instruction_set {
 
 instruction_set! { V1, pulp::u32x4, splat_u32x4, wrapping_add_u32x4, and_u32x4, or_u32x4, xor_u32x4, shr_u32x4, shl_u32x4 }
 instruction_set! { V3, pulp::u32x8, splat_u32x8, wrapping_add_u32x8, and_u32x8, or_u32x8, xor_u32x8, shr_u32x8, shl_u32x8 }
-instruction_set! { V4, pulp::u32x16, splat_u32x16, wrapping_add_u32x16, and_u32x16, or_u32x16, xor_u32x16, shr_u32x16, shl_u32x16 }
+// AVX-512's rotations and three-input logic also work on 256 bits. Its 512-bit vectors lower the clock of many Xeons for
+// milliseconds, which costs a payment of one input more than they save.
+instruction_set! { V4, pulp::u32x8, splat_u32x8, wrapping_add_u32x8, and_u32x8, or_u32x8, xor_u32x8, shr_u32x8, shl_u32x8 }
 
 struct Compression<'a, S> {
     set: S,
@@ -126,7 +128,7 @@ impl<S: InstructionSet> NullaryFnOnce for Compression<'_, S> {
     fn call(self) {
         let Self { set, states, blocks } = self;
 
-        // A narrower instruction set takes the lanes in several parts.
+        // A vector holds only a part of the lanes.
         for part in 0..size_of::<[u32; LANES]>() / size_of::<S::Vector>() {
             let mut state = [set.splat(0); 8];
             let mut schedule = [set.splat(0); 16];
