@@ -210,7 +210,7 @@ pub enum Denial {
     Sighash(u32),
     #[error("its node does not know the output that input {0} spends; to allow it, set unknown_prevouts to true")]
     UnknownPrevout(u32),
-    #[error("{0} was signed before, for other recipients")]
+    #[error("{0} was signed before, for other recipients or amounts")]
     Resign(String),
     #[error("its policy signs no messages; to allow it, set messages to true")]
     Messages,

@@ -102,7 +102,7 @@ pub(super) const METHODS: &[Declaration] = &[
     own("getreplicationinfo", Viewer, Quick, answer!(getreplicationinfo)).about(&[
         "Shows how far this node has exchanged each wallet's records with the other members.",
         "Records are transactions, labels, coin locks, requests and freezes. Members agree on them once their digests \
-         are equal and nothing is pending. Wallets with embedded co-signers are not listed.",
+         are equal and nothing is pending. It lists the shares of networked quorums, loaded or not.",
     ]),
     own("listsigningsessions", Viewer, Quick, answer!(listsigningsessions)).about(&[
         "Lists the wallet's sessions in progress, their participants and whom they wait for.",

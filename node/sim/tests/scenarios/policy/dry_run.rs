@@ -86,7 +86,7 @@ async fn dry_run_reports_decision_and_reason_without_writing() {
     sign(&wallet, whole).await.unwrap();
     let again = spend_to(coins[0], value - FEE * 2);
     let said = wallet.test_signing_policy(again.clone(), None).await.unwrap();
-    let reason = format!("{} was signed before, for other recipients", coins[0]);
+    let reason = format!("{} was signed before, for other recipients or amounts", coins[0]);
     assert_eq!((said.decision.as_str(), said.reason), ("ask", Some(reason)));
     // A coin that the node does not know.
     wallet.set_signing_policy(Policy { test_acceptance: false, ..all(Action::Sign) }).await.unwrap();
@@ -143,7 +143,7 @@ async fn redirecting_a_mempool_payment_needs_approval_even_at_a_nonsigner() {
     paid.input[0].witness.push([1]);
     cluster.chain.submit(&paid, false).unwrap();
     let said = wallet.test_signing_policy(elsewhere, None).await.unwrap();
-    let reason = format!("{} was signed before, for other recipients", coins[0]);
+    let reason = format!("{} was signed before, for other recipients or amounts", coins[0]);
     assert_eq!((said.decision.as_str(), said.reason), ("ask", Some(reason)));
     drop(wallet);
     cluster.shutdown().await;
