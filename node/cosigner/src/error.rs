@@ -34,7 +34,7 @@ pub enum QuorumError {
          discarded"
     )]
     Unfinished(MissingList),
-    #[error("the quorum cannot {what}: {ready} of {needed} needed members {is} ready; missing: {missing}",
+    #[error("the quorum cannot {what}: {ready} of {needed} needed members {is} ready besides this one; missing: {missing}",
         is = if *.ready == 1 { "is" } else { "are" })]
     NotEnough { what: &'static str, needed: usize, ready: usize, missing: MissingList },
     #[error("the quorum did not sign within {seconds} s; {missing}")]

@@ -148,7 +148,7 @@ async fn coordinate(
     {
         return Err(QuorumError::OwnRefusal(refusal));
     }
-    let started = Instant::now();
+    let (started, start_time) = (Instant::now(), cx.chain.now());
     // A delegate splits the transaction itself.
     let (count, chunk) =
         chunks::split(subject, if terms.delegation == Delegation::ToOthers { usize::MAX } else { CHUNK });
@@ -187,6 +187,7 @@ async fn coordinate(
                 subject: part.clone(),
                 checked: checked.clone(),
                 terms,
+                start_time,
                 time,
                 deadline: Cell::new(began.get() + time),
                 answers_by: started + Duration::from_secs(terms.approval_seconds),
@@ -245,6 +246,8 @@ struct Request<'a> {
     subject: Subject,
     checked: Checked,
     terms: Terms<'a>,
+    /// When the request began, in seconds since the Unix epoch.
+    start_time: u64,
     /// The timeout of this chunk, excluding waits for operator approval.
     time: Duration,
     /// Extended after each wait for operator approval.

@@ -151,6 +151,27 @@ async fn unloading_wallet_pauses_payment_awaiting_approval() {
     cluster.shutdown().await;
 }
 
+#[keyless_sim::test]
+async fn a_waiting_session_keeps_its_start_time() {
+    let (cluster, wallets) = cluster_requiring_approval().await;
+    let (sender, called) = (Arc::clone(&wallets[0]), cluster.chain.now());
+    let task = tokio::spawn(async move { send(&sender, Amount::from_int_btc(2)).await });
+    let pending = wait_for_approval_request(&wallets[1]).await;
+    let asked = cluster.chain.now();
+
+    tokio::time::sleep(Duration::from_secs(300)).await;
+    let waiting = || wallets[0].signing_sessions().into_iter().find(|row| row.state == "waiting for approval");
+    until("it waits", || waiting().is_some()).await;
+    let row = waiting().unwrap();
+    assert!((called..=asked).contains(&row.started), "called at {called}: {row:?}");
+    assert!(row.expires > cluster.chain.now(), "{row:?}");
+
+    wallets[1].answer_approval(&pending.id, None).await.unwrap();
+    task.await.unwrap().unwrap();
+    drop(wallets);
+    cluster.shutdown().await;
+}
+
 /// If the wallet closed early and was reloaded, it could spend the coins of a payment that is still running.
 ///
 /// Runs on threads: the payment blocks in a chain call.

@@ -189,6 +189,8 @@ impl Request<'_> {
         };
         let mut info = self.session_info(&header);
         info.expires = info.started.saturating_add(self.answers_by.saturating_duration_since(now).as_secs());
+        // Each poll opens the session anew, but a reader sees one wait.
+        info.started = self.start_time;
         let until = self.answers_by.min(now + poll);
         let Ok(inbox) = cx.sessions.open(info) else {
             // A member that was asked also knows this id and may have taken it. Then no reports are received, and all
