@@ -1,4 +1,4 @@
-//! SHA-256 of independent messages side by side, one in each lane of a vector, for CPUs without SHA instructions.
+//! SHA-256 of independent messages side by side, one in each lane of a vector.
 //!
 //! Neither `ring` nor `sha2` has such a function. No branch or address depends on a message's bytes.
 

@@ -1,5 +1,7 @@
 //! SHA-256's compression (FIPS 180-4, section 6.2.2) on x86-64's vectors. `pulp` chooses the instructions at run time.
 
+use std::ops::Deref;
+
 use pulp::NullaryFnOnce;
 use pulp::bytemuck::{Pod, cast_slice, cast_slice_mut};
 use pulp::x86::{V1, V3, V4};
@@ -22,20 +24,37 @@ const ROUND_CONSTANTS: [u32; 64] = [
 pub(crate) enum Vectors {
     Sse2(V1),
     Avx2(V3),
-    Avx512(V4),
+    Avx512Narrow(V4),
+    Avx512(Wide),
+}
+
+/// AVX-512 on 512-bit vectors. `V4` alone uses its rotations and three-input logic on 256 bits.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Wide(V4);
+
+impl Deref for Wide {
+    type Target = V4;
+
+    #[inline(always)]
+    fn deref(&self) -> &V4 {
+        &self.0
+    }
 }
 
 impl Vectors {
     /// The fastest comes first.
     pub fn offered() -> impl Iterator<Item = Self> {
-        [V4::try_new().map(Self::Avx512), V3::try_new().map(Self::Avx2), V1::try_new().map(Self::Sse2)]
+        let (v4, v3, v1) = (V4::try_new(), V3::try_new(), V1::try_new());
+        [v4.map(Wide).map(Self::Avx512), v4.map(Self::Avx512Narrow), v3.map(Self::Avx2), v1.map(Self::Sse2)]
             .into_iter()
             .flatten()
     }
 
-    /// `None` on a CPU with SHA instructions, which `ring` and `sha2` use.
+    /// Only 512-bit vectors beat the SHA instructions, which `ring` and `sha2` use. On the older Xeons without those, such
+    /// vectors lower the clock for milliseconds, which costs a payment of one input more than they save.
     pub(super) fn fastest() -> Option<Self> {
-        Self::offered().next().filter(|_| !is_x86_feature_detected!("sha"))
+        let has_sha = is_x86_feature_detected!("sha");
+        Self::offered().find(|vectors| matches!(vectors, Self::Avx512(_)) == has_sha)
     }
 
     /// With fewer messages than this, `ring` is faster, because an idle lane costs as much as a busy one.
@@ -43,7 +62,9 @@ impl Vectors {
         match self {
             Self::Sse2(_) => 13,
             Self::Avx2(_) => 6,
-            Self::Avx512(_) => 4,
+            Self::Avx512Narrow(_) => 4,
+            // Here `ring` has SHA instructions.
+            Self::Avx512(_) => 9,
         }
     }
 
@@ -52,6 +73,7 @@ impl Vectors {
         match self {
             Self::Sse2(set) => set.vectorize(Compression { set, states, blocks }),
             Self::Avx2(set) => set.vectorize(Compression { set, states, blocks }),
+            Self::Avx512Narrow(set) => set.vectorize(Compression { set, states, blocks }),
             Self::Avx512(set) => set.vectorize(Compression { set, states, blocks }),
         }
     }
@@ -110,9 +132,8 @@ macro_rules! instruction_set {
 
 instruction_set! { V1, pulp::u32x4, splat_u32x4, wrapping_add_u32x4, and_u32x4, or_u32x4, xor_u32x4, shr_u32x4, shl_u32x4 }
 instruction_set! { V3, pulp::u32x8, splat_u32x8, wrapping_add_u32x8, and_u32x8, or_u32x8, xor_u32x8, shr_u32x8, shl_u32x8 }
-// AVX-512's rotations and three-input logic also work on 256 bits. Its 512-bit vectors lower the clock of many Xeons for
-// milliseconds, which costs a payment of one input more than they save.
 instruction_set! { V4, pulp::u32x8, splat_u32x8, wrapping_add_u32x8, and_u32x8, or_u32x8, xor_u32x8, shr_u32x8, shl_u32x8 }
+instruction_set! { Wide, pulp::u32x16, splat_u32x16, wrapping_add_u32x16, and_u32x16, or_u32x16, xor_u32x16, shr_u32x16, shl_u32x16 }
 
 struct Compression<'a, S> {
     set: S,
