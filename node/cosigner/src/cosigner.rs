@@ -23,6 +23,7 @@ use crate::env::{Chain, Environment};
 use crate::protocol::displaced;
 use crate::router::{self, Router};
 use crate::session::admission::limits::Limits;
+use crate::session::admission::rate::ByteQuota;
 use crate::session::messenger::Messenger;
 use crate::session::table::{SessionInfo, SessionKind};
 use crate::share::epoch::EpochState;
@@ -178,7 +179,12 @@ impl Cosigner {
 
     /// Bytes buffered here on behalf of a member: its requests, its frames and the data of its open sessions.
     pub fn bytes_of(&self, member: &MemberId) -> usize {
-        self.cx.sessions.byte_quota().of(member)
+        self.byte_quota().of(member)
+    }
+
+    /// The quotas that those bytes count toward.
+    pub fn byte_quota(&self) -> &ByteQuota {
+        self.cx.sessions.byte_quota()
     }
 
     /// Ends one session by its id.

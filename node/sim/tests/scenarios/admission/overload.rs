@@ -43,17 +43,15 @@ async fn large_requests_are_limited_by_per_peer_byte_quota() {
 /// More requests than one peer may have in progress or queued.
 const EXCESS_REQUESTS: usize = 2 * MAX_SESSIONS_PER_PEER + 10;
 
-/// Without the rate limit, the event loop would compute a refusal for each request and delay all members.
-///
 /// Runs on threads: the first request blocks in a chain call, and the sender's other requests queue behind it.
 #[keyless_sim::test(threads)]
-async fn busy_refusals_are_rate_limited_per_peer() {
+async fn a_request_beyond_the_peers_slots_is_refused_as_busy() {
     let mut asker = Requester::new(AddressType::Bech32).await;
     let mut unknown = asker.request();
     edit(&mut unknown, |psbt, _, _| psbt.unsigned_tx.input[0].previous_output = unknown_outpoint());
     asker.raw.reply_timeout = WAIT_TIMEOUT;
     asker.cluster.chain.hold_lookups(true);
-    let (started, unknown) = (Instant::now(), Message::Sign(unknown));
+    let unknown = Message::Sign(unknown);
     let last = (0..EXCESS_REQUESTS).map(|_| {
         let header = asker.raw.header();
         asker.raw.send(asker.victim, &header, &unknown);
@@ -61,13 +59,25 @@ async fn busy_refusals_are_rate_limited_per_peer() {
     });
     let last = last.last().unwrap();
     assert_eq!(asker.raw.next_in_session(&last).await, Message::Refuse(Refusal::Busy), "there is no room");
-    let header = asker.raw.header();
+    asker.cluster.chain.hold_lookups(false);
+    asker.cluster.shutdown().await;
+}
+
+/// Without the rate limit, the event loop would compute a refusal for each request and delay all members.
+///
+/// The test takes the room itself. A request that held it could start late, be refused for the flood's rate, and free it.
+#[keyless_sim::test]
+async fn busy_refusals_are_rate_limited_per_peer() {
+    let asker = Requester::new(AddressType::Bech32).await;
+    let quota = asker.cosigner().byte_quota().clone();
+    let _room = quota.take(asker.raw.me, SPARE_BYTES, usize::MAX).unwrap();
+    let (started, header) = (Instant::now(), asker.raw.header());
     let answers = Answers::count(&asker, &header);
     repeat(&asker, &header, &Message::Probe, REQUESTS).await;
-    asker.cluster.chain.hold_lookups(false);
     let (answered, took) = (answers.final_count().await, started.elapsed());
     println!("{answered} of {REQUESTS} were answered within {took:?}");
-    assert!(answered <= BURST + PER_SECOND * (took.as_secs() as u32 + 1), "{answered} within {took:?}");
+    let most = BURST + PER_SECOND * (took.as_secs() as u32 + 1);
+    assert!((1..=most).contains(&answered), "{answered} within {took:?}");
     asker.cluster.shutdown().await;
 }
 
