@@ -13,7 +13,7 @@ impl Owner {
     /// Runs the waiting commands, and then answers the waiting readers.
     pub(super) fn serve_callers(&mut self) {
         let request = self.inbox.status.open_request();
-        let mut must_publish = request.is_some() || self.published.is_old();
+        let must_publish = request.is_some() || self.published.is_old();
         if must_publish {
             // This can wait for validation, so it must not come between a change and the status that shows it.
             self.published.services = self.services();
@@ -21,7 +21,6 @@ impl Owner {
 
         for _ in 0..BATCH {
             let Some(command) = self.inbox.take_command() else { break };
-            must_publish |= !matches!(command, Command::AwaitRelayPause(_));
             self.command(command);
         }
 
@@ -30,42 +29,42 @@ impl Owner {
         }
     }
 
+    /// Makes a change and publishes it before answering, because the caller's next read may take the last status at once.
+    fn change<T>(&mut self, reply: &SyncSender<T>, make: impl FnOnce(&mut Self) -> T) {
+        let result = make(self);
+        self.publish_status(None);
+        // A caller that no longer waits is no error.
+        let _ = reply.try_send(result);
+    }
+
     /// Does it and answers.
     fn command(&mut self, command: Command) {
         match command {
-            Command::AddNode { node, v2, reply } => answer(&reply, self.add_node(&node, v2)),
-            Command::RemoveNode { node, reply } => answer(&reply, self.remove_node(&node)),
+            Command::AddNode { node, v2, reply } => self.change(&reply, |owner| owner.add_node(&node, v2)),
+            Command::RemoveNode { node, reply } => self.change(&reply, |owner| owner.remove_node(&node)),
             Command::Connect { node, kind, v2, reply } => {
-                answer(&reply, self.has_room(kind) && self.start_dial(&node, kind, v2));
+                self.change(&reply, |owner| owner.has_room(kind) && owner.start_dial(&node, kind, v2));
             }
-            Command::Disconnect { whom, reply } => answer(&reply, self.disconnect(&whom)),
+            Command::Disconnect { whom, reply } => self.change(&reply, |owner| owner.disconnect(&whom)),
             Command::PingAll => self.peers.values_mut().for_each(|peer| peer.ping.queued = true),
             Command::ForgetAnnouncements => {
                 self.peers.values_mut().filter_map(|peer| peer.txs.as_mut()).for_each(|txs| txs.known.clear());
             }
-            Command::SetActive { active, reply } => {
-                self.set_active(active);
-                answer(&reply, ());
-            }
+            Command::SetActive { active, reply } => self.change(&reply, |owner| owner.set_active(active)),
             Command::Ban { subnet, until, exact, reply } => {
-                answer(&reply, self.ban(subnet, until, exact));
+                self.change(&reply, |owner| owner.ban(subnet, until, exact));
             }
-            Command::Unban { subnet, reply } => answer(&reply, self.bans.unban(&subnet)),
-            Command::ClearBans(reply) => {
-                self.bans.clear();
-                answer(&reply, ());
-            }
-            Command::SendRaw { id, command, payload, reply } => {
-                let known = self.peers.contains_key(&id);
-                self.with_peer(id, |owner, peer| {
+            Command::Unban { subnet, reply } => self.change(&reply, |owner| owner.bans.unban(&subnet)),
+            Command::ClearBans(reply) => self.change(&reply, |owner| owner.bans.clear()),
+            Command::SendRaw { id, command, payload, reply } => self.change(&reply, |owner| {
+                let known = owner.peers.contains_key(&id);
+                owner.with_peer(id, |owner, peer| {
                     owner.send(peer, &command, payload);
                     Ok(())
                 });
-                answer(&reply, known);
-            }
-            Command::FetchBlock { id, hash, reply } => {
-                answer(&reply, self.fetch_block(id, hash));
-            }
+                known
+            }),
+            Command::FetchBlock { id, hash, reply } => self.change(&reply, |owner| owner.fetch_block(id, hash)),
             Command::Advance(by) => self.advance(by),
             Command::AwaitRelayPause(reply) => self.relay_pause.add(reply, Instant::now()),
         }
@@ -105,9 +104,4 @@ impl Owner {
         }
         banned
     }
-}
-
-fn answer<T>(reply: &SyncSender<T>, value: T) {
-    // A caller that no longer waits is no error.
-    let _ = reply.try_send(value);
 }
