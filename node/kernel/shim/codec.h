@@ -45,6 +45,7 @@ class Writer
 
 public:
     void raw(std::span<const uint8_t> bytes) { m_bytes.insert(m_bytes.end(), bytes.begin(), bytes.end()); }
+    void raw(std::string_view text) { raw(std::span{reinterpret_cast<const uint8_t*>(text.data()), text.size()}); }
     void u8(uint8_t value) { m_bytes.push_back(value); }
     void boolean(bool value) { u8(value ? 1 : 0); }
 
@@ -71,15 +72,22 @@ public:
     void hash(const Txid& value) { hash(value.ToUint256()); }
     void hash(const Wtxid& value) { hash(value.ToUint256()); }
 
+    /** Puts its length before what `append` writes. */
+    template <typename Append>
+    void field(Append&& append)
+    {
+        const size_t start{m_bytes.size()};
+        u32(0);
+        append();
+        const auto length{static_cast<uint32_t>(m_bytes.size() - start - sizeof(uint32_t))};
+        std::memcpy(m_bytes.data() + start, &length, sizeof(length));
+    }
+
     /** A length-prefixed value in consensus encoding. */
     template <typename T>
     void consensus(const T& value)
     {
-        const size_t start{m_bytes.size()};
-        u32(0);
-        VectorWriter{m_bytes, m_bytes.size()} << value;
-        const auto length{static_cast<uint32_t>(m_bytes.size() - start - sizeof(uint32_t))};
-        std::memcpy(m_bytes.data() + start, &length, sizeof(length));
+        field([&] { VectorWriter{m_bytes, m_bytes.size()} << value; });
     }
 
     std::span<const uint8_t> view() const { return m_bytes; }
@@ -109,7 +117,7 @@ inline kl_buf Failure(uint8_t status, std::string_view text)
 {
     Writer out;
     out.u8(status);
-    out.raw(std::span{reinterpret_cast<const uint8_t*>(text.data()), text.size()});
+    out.raw(text);
     return out.release();
 }
 

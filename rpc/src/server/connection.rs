@@ -1,5 +1,6 @@
 //! One client: requests in, responses out, in order, until it closes, errs or falls silent.
 
+use std::io::IoSlice;
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -17,7 +18,7 @@ use tracing::{debug, warn};
 use super::envelope::Envelope;
 use super::hang_up::{self, Client};
 use super::http1::{BadRequest, Parser, Request, Response};
-use super::replies::{encode, failure, reply};
+use super::replies::{encode, failure, head, reply};
 use super::suspended::{ReplyForm, SuspendedCall, needs_own_request};
 use super::url::url_decode;
 use super::{Shared, gate, rest};
@@ -135,13 +136,13 @@ async fn read_more(stream: &mut TcpStream, buffer: &mut Vec<u8>, limit: Duration
 }
 
 async fn write(stream: &mut TcpStream, response: &Response, request: &Request, limit: Duration) -> bool {
-    let bytes = encode(response, request);
-    let mut rest = bytes.as_slice();
+    let head = head(response, request);
+    let mut rest = &mut [IoSlice::new(head.as_bytes()), IoSlice::new(&response.body)][..];
     while !rest.is_empty() {
-        let written = stream.write(rest);
+        let written = stream.write_vectored(rest);
         let written = if limit.is_zero() { written.await } else { timeout(limit, written).await.unwrap_or(Ok(0)) };
         match written {
-            Ok(count @ 1..) => rest = rest.get(count..).unwrap_or_default(),
+            Ok(count @ 1..) => IoSlice::advance_slices(&mut rest, count),
             _ => return false,
         }
     }

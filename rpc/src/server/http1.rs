@@ -10,6 +10,8 @@ pub const MAX_HEADERS_BYTES: usize = 8192;
 pub const MAX_BODY_BYTES: usize = 32 * 1024 * 1024;
 /// `GET / HTTP/1.0`
 const MIN_REQUEST_LINE: usize = 14;
+/// After so much of a body, room is made for the rest at once. A head alone must not claim memory.
+const PROVEN_BODY_BYTES: usize = 1024 * 1024;
 
 /// A whole request.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -141,6 +143,9 @@ fn step(pending: &mut Pending, reader: &mut Reader<'_>) -> Result<Option<Step>, 
             let got = reader.take_up_to(length);
             pending.received += got.len();
             if pending.kept {
+                if pending.received >= PROVEN_BODY_BYTES {
+                    pending.request.body.reserve(length);
+                }
                 pending.request.body.extend_from_slice(got);
             }
             match (stage, length - got.len()) {
@@ -310,8 +315,8 @@ impl Response {
         Response { status, content_type: "application/json", body: body.into_bytes(), ..Response::default() }
     }
 
-    /// The bytes on the wire, in answer to `request`; `date` as RFC 9110 writes it.
-    pub fn encode(&self, request: &Request, date: &str) -> Vec<u8> {
+    /// What precedes the body on the wire, in answer to `request`; `date` as RFC 9110 writes it.
+    pub fn head(&self, request: &Request, date: &str) -> String {
         let mut head = format!("HTTP/1.{} {} {}\r\n", request.minor, self.status, reason(self.status));
         let mut header = |name: &str, value: &str| head.push_str(&format!("{name}: {value}\r\n"));
         let has_body = self.status != 204;
@@ -340,11 +345,7 @@ impl Response {
             header("Connection", "close");
         }
         head.push_str("\r\n");
-        let mut bytes = head.into_bytes();
-        if has_body {
-            bytes.extend_from_slice(&self.body);
-        }
-        bytes
+        head
     }
 }
 

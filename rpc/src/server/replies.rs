@@ -23,6 +23,10 @@ pub(super) fn failure(envelope: &Envelope, failed: RpcError) -> Response {
     Response::json(legacy_status(&failed), envelope.reply(Err(&failed)))
 }
 
+pub(super) fn head(response: &Response, request: &Request) -> String {
+    response.head(request, &httpdate::fmt_http_date(SystemTime::now()))
+}
+
 pub(super) fn encode(response: &Response, request: &Request) -> Vec<u8> {
-    response.encode(request, &httpdate::fmt_http_date(SystemTime::now()))
+    [head(response, request).as_bytes(), &response.body].concat()
 }

@@ -18,6 +18,17 @@ fn results_keep_cores_number_format() {
 }
 
 #[test]
+fn a_result_has_cores_escapes_and_no_spaces() {
+    crate::own_process!();
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::open(dir.path(), &[]);
+    let strings = r#""","plain é/","a\"","a\\","a\n","\u001f","\u007f""#;
+    let params = format!(r#"[[{strings}],{{"key\t":{{}},"twice":[[],null],"twice":false}},true,-1.50e+3]"#);
+    assert_eq!(node.kernel.rpc(RpcCall::internal("echojson", &params)).unwrap(), params);
+    node.close();
+}
+
+#[test]
 fn named_arguments_and_errors_are_cores() {
     crate::own_process!();
     let dir = tempfile::tempdir().unwrap();

@@ -80,7 +80,8 @@ fn persistence_follows_version_and_header() {
 #[test]
 fn a_json_response_has_exactly_cores_headers() {
     let request = take("POST / HTTP/1.1\r\nConnection: close\r\n\r\n").unwrap().unwrap();
-    let bytes = Response::json(200, "{}".into()).encode(&request, "now");
+    let response = Response::json(200, "{}".into());
+    let bytes = [response.head(&request, "now").as_bytes(), &response.body].concat();
     let expected = "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nDate: now\r\nContent-Length: 3\r\n\
                     Connection: close\r\n\r\n{}\n";
     assert_eq!(String::from_utf8(bytes).unwrap(), expected);
@@ -89,7 +90,7 @@ fn a_json_response_has_exactly_cores_headers() {
 #[test]
 fn no_content_has_no_body_and_no_length() {
     let request = take("POST / HTTP/1.1\r\n\r\n").unwrap().unwrap();
-    let text = String::from_utf8(Response::empty(204).encode(&request, "now")).unwrap();
+    let text = Response::empty(204).head(&request, "now");
     assert_eq!(text, "HTTP/1.1 204 No Content\r\nDate: now\r\n\r\n");
 }
 
