@@ -5,6 +5,7 @@ mod closest;
 mod comparison;
 mod fees;
 mod memory;
+mod observed;
 mod races;
 mod restrictions;
 
