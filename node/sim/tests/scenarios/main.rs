@@ -73,6 +73,7 @@ mod idempotency {
     pub mod forgotten_keys;
     pub mod gossiped_records;
     pub mod idempotent_payments;
+    pub mod order_doubts;
     pub mod orders;
 }
 

@@ -14,8 +14,10 @@ use keyless_signer::wire::idempotency::{GossipedPayment, digest};
 use keyless_sim::assert_cause;
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Cluster, fund, until};
+use keyless_sim::rpc::Client;
 use keyless_wallet::errors::SendError;
 use keyless_wallet::model::Repair;
+use serde_json::json;
 use tokio::time::Instant;
 use tss_wallet::roster::MAX_MEMBERS;
 use tss_wallet::store::{Batch, Sync};
@@ -97,6 +99,9 @@ async fn key_pays_once_after_all_its_signers_have_left() {
     cluster.nodes[0].wallet("w").membership().reshare(2, &[name(&cluster, 1), name(&cluster, 3)]).await.unwrap();
     for node in [1, 3] {
         wait_for_gossip(&cluster, node, IDEMPOTENCY_KEY).await;
+        let client = Client::new(&cluster.nodes[node].manager, &cluster.chain, "script");
+        let order = client.call("getpayment", json!([IDEMPOTENCY_KEY])).await.unwrap();
+        assert_eq!([&order["state"], &order["txids"]], [&json!("undecided"), &json!([txid])], "{order}");
         assert_not_paid_again(&cluster, node, txid).await;
     }
     cluster.shutdown().await;

@@ -25,23 +25,23 @@ use crate::support::office::{Office, a_while, supplier};
 use crate::support::scripted_member::{ScriptedMember, message};
 use crate::wallets::fresh_key;
 
-const KEY: &str = "withdrawal 1";
-const OTHER_CUSTOMER: &str = "bcrt1qw508d6qejxtdg4y5r3zarvary0c5xw7kygt080";
+pub const KEY: &str = "withdrawal 1";
+pub const OTHER_CUSTOMER: &str = "bcrt1qw508d6qejxtdg4y5r3zarvary0c5xw7kygt080";
 
-fn order(key: &str) -> Value {
+pub fn order(key: &str) -> Value {
     json!({"address": supplier(), "amount": 2, "fee_rate": 2, "idempotency_key": key})
 }
 
-async fn pay(office: &Office, member: usize, key: &str) -> Result<Value, RpcError> {
+pub async fn pay(office: &Office, member: usize, key: &str) -> Result<Value, RpcError> {
     office.try_call(member, "sendtoaddress", order(key)).await
 }
 
-async fn get(office: &Office, member: usize, key: &str) -> Value {
+pub async fn get(office: &Office, member: usize, key: &str) -> Value {
     office.call(member, "getpayment", json!([key])).await
 }
 
 /// Every member's answer has these fields. Returns the last member's.
-async fn assert_all(office: &Office, key: &str, expected: Value) -> Value {
+pub async fn assert_all(office: &Office, key: &str, expected: Value) -> Value {
     a_while().await;
     let mut answer = Value::Null;
     for member in 0..office.0.nodes.len() {
@@ -58,7 +58,7 @@ fn assert_fields(answer: &Value, expected: &Value) {
     }
 }
 
-fn mine(office: &Office, blocks: usize) {
+pub fn mine(office: &Office, blocks: usize) {
     (0..blocks).for_each(|_| fresh_key::mine(&office.0.chain));
 }
 
@@ -70,25 +70,29 @@ fn peer(office: &Office, member: usize) -> String {
     office.peer(member).to_string()
 }
 
-async fn transaction(office: &Office, txid: &Value) -> Transaction {
+pub async fn transaction(office: &Office, txid: &Value) -> Transaction {
     deserialize_hex(office.call(0, "gettransaction", json!([txid])).await["hex"].as_str().unwrap()).unwrap()
 }
 
-async fn abandon(office: &Office, paid: &Value) {
+pub async fn abandon(office: &Office, paid: &Value) {
     a_while().await;
     office.0.chain.expire(txid(paid));
     office.call(0, "abandontransaction", json!([paid])).await;
 }
 
-async fn cancel(office: &Office, paid: &Value) -> Value {
+pub async fn allow_resigning(office: &Office) {
     for member in 0..3 {
         office.set_policy(member, json!({"resign": true, "rules": [{"name": "all", "action": "sign"}]})).await;
     }
+}
+
+pub async fn cancel(office: &Office, paid: &Value) -> Value {
+    allow_resigning(office).await;
     office.call(0, "cancelpayment", json!([paid, {"fee_rate": 20}])).await["txid"].take()
 }
 
 /// Has a member's own policy refuse an order, so that nothing is signed.
-async fn refuse(office: &Office, member: usize, key: &str) {
+pub async fn refuse(office: &Office, member: usize, key: &str) {
     office.set_action(member, "refuse").await;
     pay(office, member, key).await.unwrap_err();
     office.set_action(member, "sign").await;
@@ -419,6 +423,7 @@ async fn every_member_answers_for_the_whole_treasury() {
 
     let paid = on(0, "w").call("sendtoaddress", order("paid")).await.unwrap();
     mine(&office, 1);
+    let pending = on(0, "w").call("sendtoaddress", order("pending")).await.unwrap();
     let abandoned = on(0, "w").call("sendtoaddress", order("abandoned")).await.unwrap();
     a_while().await;
     office.0.chain.expire(txid(&abandoned));
@@ -436,11 +441,19 @@ async fn every_member_answers_for_the_whole_treasury() {
     a_while().await;
     for member in [0, 1, 3] {
         assert_fields(&get(member, "new", "paid").await, &json!({"state": "confirmed", "txid": paid, "wallet": "w"}));
+        assert_fields(&get(member, "new", "pending").await, &json!({"state": "pending", "txid": pending}));
         assert_fields(&get(member, "new", "unfunded").await, &json!({"state": "void"}));
     }
     assert_fields(&get(0, "new", "abandoned").await, &json!({"state": "abandoned", "wallet": "w"}));
     assert_fields(&get(3, "new", "abandoned").await, &json!({"state": "undecided", "wallet": "w"}));
     assert_fields(&get(2, "w", "unfunded").await, &json!({"state": "undecided", "wallet": "new"}));
+
+    // Without its ledger, a member knows that the predecessor has signed, but not what became of that.
+    on(1, "w").call("unloadwallet", json!(["w"])).await.unwrap();
+    assert_fields(&get(1, "new", "paid").await, &json!({"state": "undecided", "wallet": "w"}));
+    assert_fields(&get(1, "new", "unfunded").await, &json!({"state": "failed", "members": [peer(&office, 1)]}));
+    on(1, "new").call("loadwallet", json!(["w"])).await.unwrap();
+    a_while().await;
 
     office.0.hub.detach(&office.peer(2));
     for member in [0, 3] {

@@ -114,6 +114,23 @@ async fn a_payment_counts_in_the_mempool_and_then_from_its_blocks_time() {
 }
 
 #[keyless_sim::test]
+async fn a_longer_window_counts_the_payments_of_all_its_blocks() {
+    let (office, chains, coins) = office().await;
+    let outflow = BTC / 10 + FEE_SAT;
+    for coin in &coins[..3] {
+        chains[0].mine_only(&[paid_by_others(&office, *coin, BTC / 10).await]);
+        (0..100).for_each(|_| chains[0].mine_only(&[]));
+    }
+    assert_eq!(used(&office).await, [outflow; 3]);
+
+    let mut policy = limited();
+    policy["limits"][0]["seconds"] = json!(2 * 86_400);
+    set_all(&office, policy).await;
+    assert_eq!(used(&office).await, [2 * outflow; 3]);
+    office.0.shutdown().await;
+}
+
+#[keyless_sim::test]
 async fn no_members_label_or_abandonment_changes_the_count() {
     let (office, chains, coins) = office().await;
     let tx = paid_by_others(&office, coins[0], BTC / 2).await;
@@ -254,6 +271,31 @@ async fn others_spends_block_neither_a_cancellation_nor_a_move_and_a_move_counts
     let moved = on_w(&office, 0, "movecoins", json!({"fee_rate": 2})).await;
     let fee = -sat(&on_w(&office, 0, "gettransaction", json!([moved["txid"]])).await["fee"]);
     assert_eq!(used(&office).await, before.map(|used| used + u64::try_from(fee).unwrap()));
+    office.0.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn an_evicted_payment_is_cancelled_beyond_the_limit_but_no_other_fee_is_paid() {
+    let (office, chains, coins) = office().await;
+    let evicted = paid_by_others(&office, coins[0], BTC / 10).await;
+    let mut renewal = spend(&coins[1..2], &[(&change(&office).await, 2 * BTC - FEE_SAT)]);
+    renewal.input[0].witness = evicted.input[0].witness.clone();
+    for tx in [&evicted, &renewal] {
+        chains[0].send_raw(tx).unwrap();
+    }
+    chains[0].mine_only(&[paid_by_others(&office, coins[2], 3 * BTC / 2).await]);
+    a_while().await;
+    chains.iter().for_each(|chain| chain.expire_all());
+    a_while().await;
+
+    let sign_back = async |coin: OutPoint| {
+        let back = spend(&[coin], &[(&change(&office).await, 2 * BTC - 2 * FEE_SAT)]);
+        let signed = office.try_call(0, "signrawtransactionwithwallet", json!([serialize_hex(&back)])).await;
+        signed.is_ok_and(|signed| signed["complete"] == true)
+    };
+    assert!(!sign_back(coins[3]).await, "no payment has this coin");
+    assert!(!sign_back(coins[1]).await, "its rival pays nobody");
+    assert!(sign_back(coins[0]).await);
     office.0.shutdown().await;
 }
 
