@@ -6,6 +6,7 @@ use bitcoin::{Address, OutPoint};
 use keyless_cosigner::wire::Message;
 use keyless_p2p::cosigners::memory::Fate;
 use serde_json::{Value, json};
+use tss_wallet::wallet::gaps::Scripts;
 
 use crate::backup::restore::{back_up, lose, restore};
 use crate::idempotency::orders::{
@@ -149,5 +150,23 @@ async fn after_a_restore_of_t_members_only_an_order_of_two_weeks_later_is_void()
     office.0.chain.jump_clock(2 * DAY);
     refuse(&office, 2, "late").await;
     assert_all(&office, "late", json!({"state": "void"})).await;
+    office.0.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn a_member_that_has_blocks_to_scan_says_void_only_after_the_scan() {
+    let office = Office::new(["sign"; 3]).await;
+    refuse(&office, 0, KEY).await;
+    {
+        let loaded = office.0.nodes[1].manager.loaded("w").unwrap();
+        let mut wallet = loaded.wallet();
+        wallet.require_rescan(1, Scripts::All).unwrap();
+        wallet.pause_scan(true);
+    }
+
+    let answer = get(&office, 1, KEY).await;
+    assert_eq!([&answer["state"], &answer["reason"]], ["failed", "catching_up"], "{answer}");
+    office.call(1, "rescanblockchain", json!([])).await;
+    assert_all(&office, KEY, json!({"state": "void"})).await;
     office.0.shutdown().await;
 }

@@ -275,7 +275,7 @@ async fn others_spends_block_neither_a_cancellation_nor_a_move_and_a_move_counts
 }
 
 #[keyless_sim::test]
-async fn an_evicted_payment_is_cancelled_beyond_the_limit_but_no_other_fee_is_paid() {
+async fn an_evicted_payment_is_cancelled_beyond_the_limit_but_nothing_else_is_signed() {
     let (office, chains, coins) = office().await;
     let evicted = paid_by_others(&office, coins[0], BTC / 10).await;
     let mut renewal = spend(&coins[1..2], &[(&change(&office).await, 2 * BTC - FEE_SAT)]);
@@ -288,14 +288,20 @@ async fn an_evicted_payment_is_cancelled_beyond_the_limit_but_no_other_fee_is_pa
     chains.iter().for_each(|chain| chain.expire_all());
     a_while().await;
 
-    let sign_back = async |coin: OutPoint| {
-        let back = spend(&[coin], &[(&change(&office).await, 2 * BTC - 2 * FEE_SAT)]);
-        let signed = office.try_call(0, "signrawtransactionwithwallet", json!([serialize_hex(&back)])).await;
+    let signs = async |coin: OutPoint, script: &ScriptBuf| {
+        let tx = serialize_hex(&spend(&[coin], &[(script, 2 * BTC - 2 * FEE_SAT)]));
+        let signed = office.try_call(0, "signrawtransactionwithwallet", json!([tx])).await;
         signed.is_ok_and(|signed| signed["complete"] == true)
     };
-    assert!(!sign_back(coins[3]).await, "no payment has this coin");
-    assert!(!sign_back(coins[1]).await, "its rival pays nobody");
-    assert!(sign_back(coins[0]).await);
+    let back = change(&office).await;
+    assert!(!signs(coins[3], &back).await, "no payment has this coin");
+    assert!(!signs(coins[1], &back).await, "its rival pays nobody");
+    assert!(signs(coins[0], &back).await);
+
+    let redirected = spend(&coins[..1], &[(&stranger(2), BTC / 20), (&back, 2 * BTC - BTC / 20 - FEE_SAT)]);
+    let redirected = serialize_hex(&redirected);
+    let refusal = office.try_call(0, "signrawtransactionwithwallet", json!([redirected])).await.unwrap_err();
+    assert!(refusal.message.contains("above its limit"), "{refusal:?}");
     office.0.shutdown().await;
 }
 
