@@ -214,7 +214,7 @@ impl ChainView for KernelView {
     }
 
     fn script_asm(&self, script: &Script) -> String {
-        let params = serde_json::json!([script.to_hex_string()]).to_string();
+        let params = keyless_api::json::Value::arr([script.to_hex_string()]);
         let answer = self.kernel.rpc(RpcCall::internal("decodescript", &params)).ok();
         let decoded: Option<Value> = answer.and_then(|text| serde_json::from_str(&text).ok());
         let asm = decoded.as_ref().and_then(|value| value.get("asm")).and_then(Value::as_str);

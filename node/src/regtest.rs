@@ -205,11 +205,10 @@ impl Regtest {
     /// Runs Core's `setmocktime`, and makes the clock and the devnet's other members follow it.
     pub fn set_mock_time(
         &self,
-        params_json: &str,
+        params: &Value,
         call: impl FnOnce() -> Result<String, RpcError>,
     ) -> Result<String, RpcError> {
-        let params = Value::parse(params_json).unwrap_or_default();
-        let time = devnet::only_argument(&params).and_then(|text| text.parse::<i64>().ok()?.try_into().ok());
+        let time = devnet::only_argument(params).and_then(|text| text.parse::<i64>().ok()?.try_into().ok());
         match time {
             Some(time) => self.disruption.set_mock_time(time, call),
             // Core says what is wrong.

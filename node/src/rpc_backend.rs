@@ -10,6 +10,7 @@ use async_trait::async_trait;
 use bitcoin::hashes::{Hash as _, sha256};
 use bitcoin::{Amount, Network, TxOut, Txid};
 use keyless_api::error::RpcError;
+use keyless_api::json::Value;
 use keyless_api::payments::PsbtVersion;
 use keyless_api::people::Directory;
 use keyless_api::regtest::IndexerAddresses;
@@ -48,16 +49,16 @@ impl KernelBackend {
 }
 
 impl KernelRpc for KernelBackend {
-    fn execute(&self, method: &str, params_json: &str, user: &str, uri: &str) -> Result<String, RpcError> {
+    fn execute(&self, method: &str, params: &Value, user: &str, uri: &str) -> Result<String, RpcError> {
         if let ("pruneblockchain", Some(wallets)) = (method, &self.wallets) {
             // This method is not brief, so it runs where blocking is allowed.
             tokio::runtime::Handle::current().block_on(wallets.prepare_pruning());
         }
-        let call = RpcCall { method, params: params_json, uri, user, peer: "", v2: true };
+        let call = RpcCall { method, params, uri, user, peer: "", v2: true };
         let run = || self.kernel.rpc(call).map_err(|failure| RpcError::new(failure.code, failure.message));
         let result = match self.regtest_network.as_ref().and_then(|network| network.handle()) {
-            Some(_) if method == "setmocktime" => self.regtest.set_mock_time(params_json, run),
-            Some(network) => devnet::on_all_members(&self.kernel, method, params_json, || {
+            Some(_) if method == "setmocktime" => self.regtest.set_mock_time(params, run),
+            Some(network) => devnet::on_all_members(&self.kernel, method, params, || {
                 let call = || self.regtest.with_miner(method, run);
                 relay::in_step_with_peers(network, &self.kernel, method, call)
             }),
@@ -70,8 +71,8 @@ impl KernelRpc for KernelBackend {
     }
 
     fn help(&self, method: &str) -> Option<String> {
-        let params = serde_json::json!([method]).to_string();
-        let text = self.kernel.rpc(RpcCall::internal("help", if method.is_empty() { "[]" } else { &params })).ok()?;
+        let params = Value::arr((!method.is_empty()).then_some(method));
+        let text = self.kernel.rpc(RpcCall::internal("help", &params)).ok()?;
         let text: String = serde_json::from_str(&text).ok()?;
         (!text.starts_with("help: unknown command: ")).then_some(text)
     }

@@ -18,9 +18,9 @@ use crate::blocking;
 
 /// Core's own RPC handlers, in the kernel. All calls block: the server makes them on threads for it.
 pub trait KernelRpc: Send + Sync {
-    /// Runs a method. `params_json` is an array, or an object of named arguments; the result is JSON text.
+    /// Runs a method. `params` is an array, or an object of named arguments; the result is JSON text.
     /// While the node starts it answers -28 with the current step; an unknown method is -32601.
-    fn execute(&self, method: &str, params_json: &str, user: &str, uri: &str) -> Result<String, RpcError>;
+    fn execute(&self, method: &str, params: &Value, user: &str, uri: &str) -> Result<String, RpcError>;
 
     /// Core's help: of everything for `""` (as `help` prints it), of one method otherwise; `None` if it knows no such
     /// method.
@@ -426,9 +426,9 @@ pub struct Ctx {
 
 impl Ctx {
     /// A method of Core's handlers, run where blocking is allowed.
-    pub async fn kernel(&self, method: &'static str, params_json: String) -> Result<String, RpcError> {
+    pub async fn kernel(&self, method: &'static str, params: Value) -> Result<String, RpcError> {
         let kernel = Arc::clone(&self.services.kernel);
         let (user, uri) = (self.user.clone(), self.uri.clone());
-        blocking::run(move || kernel.execute(method, &params_json, &user, &uri)).await
+        blocking::run(move || kernel.execute(method, &params, &user, &uri)).await
     }
 }

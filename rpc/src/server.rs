@@ -176,13 +176,13 @@ impl Shared {
     }
 
     /// Calls a method that the user of `ctx` may call.
-    async fn call(&self, method: &str, params: &Value, ctx: Ctx) -> Result<String, RpcError> {
+    async fn call(&self, method: &str, params: Value, ctx: Ctx) -> Result<String, RpcError> {
         self.call_within(self.limits_of(&ctx.user), method, params, ctx).await
     }
 
-    async fn call_within(&self, limits: Limits, method: &str, params: &Value, ctx: Ctx) -> Result<String, RpcError> {
+    async fn call_within(&self, limits: Limits, method: &str, params: Value, ctx: Ctx) -> Result<String, RpcError> {
         if limits.has_limiting_role {
-            roles::subjects::check(&self.dispatcher, method, params, &ctx).await?;
+            roles::subjects::check(&self.dispatcher, method, &params, &ctx).await?;
         }
         let is_limited = limits.has_limiting_role || !limits.may_approve;
         keyless_api::caller::limited(is_limited, self.dispatcher.call(method, params, ctx)).await

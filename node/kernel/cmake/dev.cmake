@@ -27,7 +27,8 @@ keyless_merge(bitcoin_common SECOND signing ALONE common)
 keyless_merge(bitcoin_consensus)
 keyless_merge(bitcoin_util)
 keyless_merge(leveldb)
-keyless_merge(univalue)
+# The shim defines the symbols of univalue_write.
+keyless_merge(univalue ALONE univalue_write)
 
 # -Og inlines the smallest functions, and so compiles as fast as -O0. The parameter makes GCC collect its own garbage less often.
 foreach(target bitcoin_node bitcoin_common bitcoin_consensus bitcoin_util bitcoin_clientversion leveldb minisketch univalue

@@ -4,7 +4,7 @@ set(files
   addresses args blocks chain compact events filters flush index_repair life load log prune
   mempool peers position_repair private relay rpc rules unconfirmed descriptors satisfy solver wipe
   proofs
-  regtest rpc_methods rest_routes)
+  regtest rpc_methods json rest_routes)
 list(TRANSFORM files PREPEND "${KEYLESS_KERNEL_DIR}/shim/")
 list(TRANSFORM files APPEND ".cpp")
 add_library(keyless_shim STATIC EXCLUDE_FROM_ALL ${files})

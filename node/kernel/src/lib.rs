@@ -40,6 +40,7 @@
 //! ```
 //! use std::sync::Arc;
 //!
+//! use keyless_api::json::Value;
 //! use keyless_kernel::{Args, Kernel, Notification, Notifications, RpcCall};
 //!
 //! struct Ignore;
@@ -57,7 +58,7 @@
 //! kernel.load()?;
 //! kernel.ready()?;
 //!
-//! let mined = kernel.rpc(RpcCall::internal("generatetodescriptor", r#"[1, "raw(51)"]"#))?;
+//! let mined = kernel.rpc(RpcCall::internal("generatetodescriptor", &Value::parse(r#"[1, "raw(51)"]"#)?))?;
 //! let tip = kernel.tip()?;
 //!
 //! kernel.interrupt()?;
@@ -80,6 +81,7 @@ pub mod exec;
 mod ffi;
 pub mod filters;
 pub mod headers_sync;
+mod json;
 pub mod log;
 pub mod memory;
 pub mod mempool;

@@ -5,10 +5,12 @@
 
 use std::os::raw::c_int;
 
+use keyless_api::json::Value;
+
 use crate::codec::Answer;
 use crate::error::KernelError;
-use crate::ffi;
 use crate::node::Kernel;
+use crate::{ffi, json};
 
 /// One call.
 #[derive(Debug, Clone, Copy)]
@@ -16,7 +18,7 @@ pub struct RpcCall<'a> {
     /// Name of the method.
     pub method: &'a str,
     /// Arguments: a JSON array, or an object of named arguments.
-    pub params: &'a str,
+    pub params: &'a Value,
     /// Path of the request (`/`, `/wallet/w`).
     pub uri: &'a str,
     /// Authenticated user.
@@ -29,7 +31,7 @@ pub struct RpcCall<'a> {
 
 impl<'a> RpcCall<'a> {
     /// A call without a caller: from inside the node.
-    pub fn internal(method: &'a str, params: &'a str) -> Self {
+    pub fn internal(method: &'a str, params: &'a Value) -> Self {
         RpcCall { method, params, uri: "/", user: "", peer: "", v2: true }
     }
 }
@@ -83,7 +85,7 @@ impl Kernel {
 fn execute(call: RpcCall<'_>) -> Result<String, RpcFailure> {
     let answer = Answer::new(ffi::kl_rpc(
         call.method.into(),
-        call.params.into(),
+        json::encode(call.params).as_slice().into(),
         call.uri.into(),
         call.user.into(),
         call.peer.into(),

@@ -67,8 +67,8 @@ fn unavailable(name: &str) -> RpcError {
 
 impl Host {
     /// The fields of `getblockheader` that the wallet's methods read, for a block of the active chain.
-    fn header(&self, params: &str) -> Option<String> {
-        let [hash]: [String; 1] = serde_json::from_str(params).ok()?;
+    fn header(&self, params: &json::Value) -> Option<String> {
+        let [json::Value::Str(hash)] = params.as_arr()? else { return None };
         let block = self.0.block_facts(&hash.parse().ok()?).filter(|block| block.in_active_chain)?;
         let header = serde_json::json!({
             "confirmations": self.0.tip().height - block.height + 1,
@@ -81,7 +81,7 @@ impl Host {
 }
 
 impl KernelRpc for Host {
-    fn execute(&self, method: &str, params: &str, _: &str, _: &str) -> Result<String, RpcError> {
+    fn execute(&self, method: &str, params: &json::Value, _: &str, _: &str) -> Result<String, RpcError> {
         let answer = if method == "getblockheader" { self.header(params) } else { None };
         answer.ok_or_else(|| unavailable(method))
     }

@@ -58,7 +58,7 @@ pub(super) async fn while_starting<T: Send + 'static>(
 pub fn on_all_members<T, E>(
     kernel: &Kernel,
     method: &str,
-    params_json: &str,
+    params: &Value,
     call: impl FnOnce() -> Result<T, E>,
 ) -> Result<T, E> {
     let Some(others) = keyless_rpc::methods::is_for_all_members(method)
@@ -72,8 +72,7 @@ pub fn on_all_members<T, E>(
     // Blocks on their way must arrive before they are invalidated.
     others.await_same_height(kernel);
     let result = call()?;
-    let params = Value::parse(params_json).unwrap_or_default();
-    if let Err(error) = others.run(&[method, only_argument(&params).unwrap_or_default()]) {
+    if let Err(error) = others.run(&[method, only_argument(params).unwrap_or_default()]) {
         tracing::warn!(%error, "{method} did not reach every member of the devnet");
     }
     Ok(result)

@@ -44,7 +44,7 @@ pub fn kernel_failed(error: KernelError) -> RpcError {
 
 /// Calls one of Core's handlers.
 pub fn call(kernel: &Kernel, method: &str, params: &Value) -> Result<Value, RpcError> {
-    let answer = kernel.rpc(RpcCall::internal(method, &params.to_string()));
+    let answer = kernel.rpc(RpcCall::internal(method, &keyless_api::json::Value::of(params)));
     let text = answer.map_err(|failure| RpcError::new(failure.code, failure.message))?;
     serde_json::from_str(&text).map_err(|error| RpcError::internal(format!("unreadable result of {method}: {error}")))
 }

@@ -9,11 +9,10 @@ use crate::backend::Ctx;
 /// The only estimator of the linked Core.
 const BLOCK_POLICY: &str = "block_policy";
 
-pub(super) async fn estimate(ctx: &Ctx, params: &str) -> Result<String, RpcError> {
+pub(super) async fn estimate(ctx: &Ctx, mut params: Value) -> Result<String, RpcError> {
     let control = &ctx.services.control;
-    let mut params = parse(params)?;
     let names_estimator = !control.is_strict() && is_automatic(&take_options(&mut params))?;
-    let reply = parse(&ctx.kernel("estimatesmartfee", params.compact()).await?)?;
+    let reply = parse(&ctx.kernel("estimatesmartfee", params.clone()).await?)?;
 
     // Core has checked the target.
     let target = argument(&mut params, 0, "conf_target").and_then(|target| u16::try_from(target.as_i64()?).ok());

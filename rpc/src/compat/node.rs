@@ -4,7 +4,7 @@ use bitcoin::Network;
 use keyless_api::error::RpcError;
 use keyless_api::json::Value;
 
-use super::params::{argument, parse};
+use super::params::argument;
 use super::{fees, sizes};
 use crate::backend::{Ctx, PeerInfo};
 
@@ -19,21 +19,21 @@ const MAINNET_TAPROOT_HEIGHT: i64 = 709_632;
 const TESTNET3_TAPROOT_HEIGHT: i64 = 2_011_968;
 
 /// Runs a handler of Core's, and completes its reply.
-pub(crate) async fn call(ctx: &Ctx, method: &'static str, params: String) -> Result<String, RpcError> {
+pub(crate) async fn call(ctx: &Ctx, method: &'static str, params: Value) -> Result<String, RpcError> {
     match method {
-        "estimatesmartfee" => fees::estimate(ctx, &params).await,
-        "logging" if !ctx.services.control.is_strict() => logging(ctx, &params).await,
+        "estimatesmartfee" => fees::estimate(ctx, params).await,
+        "logging" if !ctx.services.control.is_strict() => logging(ctx, params).await,
         // Only these replies are completed from their parameters.
         "submitpackage" | "testmempoolaccept" => {
             let text = ctx.kernel(method, params.clone()).await?;
-            complete(ctx, method, &params, text).await
+            complete(ctx, method, params, text).await
         }
-        _ => complete(ctx, method, "[]", ctx.kernel(method, params).await?).await,
+        _ => complete(ctx, method, Value::Null, ctx.kernel(method, params).await?).await,
     }
 }
 
 /// Adds the fields of other releases to Core's reply.
-pub(crate) async fn complete(ctx: &Ctx, method: &str, params: &str, text: String) -> Result<String, RpcError> {
+pub(crate) async fn complete(ctx: &Ctx, method: &str, params: Value, text: String) -> Result<String, RpcError> {
     let is_strict = || ctx.services.control.is_strict();
     match method {
         "getdeploymentinfo" if !is_strict() => add_taproot(ctx, text),
@@ -56,15 +56,14 @@ pub(crate) fn complete_brief(ctx: &Ctx, method: &str, text: String) -> String {
     if method == "getmempoolentry" && !ctx.services.control.is_strict() { sizes::complete_entries(&text) } else { text }
 }
 
-async fn logging(ctx: &Ctx, params: &str) -> Result<String, RpcError> {
-    let mut params = parse(params)?;
+async fn logging(ctx: &Ctx, mut params: Value) -> Result<String, RpcError> {
     for (position, name) in ["include", "exclude"].into_iter().enumerate() {
         if let Some(Value::Arr(categories)) = argument(&mut params, position, name) {
             categories.retain(|category| !FOREIGN_LOG_CATEGORIES.contains(&category.val_str()));
         }
     }
 
-    let reply = ctx.kernel("logging", params.compact()).await?;
+    let reply = ctx.kernel("logging", params).await?;
     let foreign = FOREIGN_LOG_CATEGORIES.into_iter().fold(Value::obj(), |foreign, name| foreign.with(name, false));
     append_members(reply, 1, &foreign)
 }

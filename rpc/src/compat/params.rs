@@ -28,5 +28,5 @@ pub(super) fn take(object: &mut Value, name: &str) -> Option<Value> {
 }
 
 pub(super) fn parse(text: &str) -> Result<Value, RpcError> {
-    Value::parse(text).map_err(|error| RpcError::internal(format!("unreadable JSON in a call of the kernel: {error}")))
+    Value::parse(text).map_err(|error| RpcError::internal(format!("unreadable JSON in a reply of the kernel: {error}")))
 }

@@ -13,7 +13,7 @@ use crate::backend::Ctx;
 const ENTRY_START: &str = r#"{"vsize":"#;
 
 /// Adds the sizes to a reply of Core's.
-pub(super) async fn complete(ctx: &Ctx, method: &str, params: &str, text: String) -> Result<String, RpcError> {
+pub(super) async fn complete(ctx: &Ctx, method: &str, params: Value, text: String) -> Result<String, RpcError> {
     // Lists of txids and raw transactions have no sizes.
     if !text.contains("\"vsize\"") {
         return Ok(text);
@@ -26,9 +26,9 @@ pub(super) async fn complete(ctx: &Ctx, method: &str, params: &str, text: String
     if method == "getrawtransaction" {
         add_if_in_mempool(ctx, &mut reply).await?;
     } else if method == "testmempoolaccept" {
-        add_to_results(&mut reply, &transactions(params, "rawtxs")?);
+        add_to_results(&mut reply, &transactions(params, "rawtxs"));
     } else if let Some(results) = reply.find_mut("tx-results") {
-        add_to_results(results, &transactions(params, "package")?);
+        add_to_results(results, &transactions(params, "package"));
     }
     Ok(reply.compact())
 }
@@ -91,7 +91,7 @@ fn add_to_results(results: &mut Value, submitted: &[Transaction]) {
 
 async fn add_if_in_mempool(ctx: &Ctx, tx: &mut Value) -> Result<(), RpcError> {
     if tx.find("blockhash").is_none()
-        && let Ok(entry) = ctx.kernel("getmempoolentry", Value::arr([tx.member("txid").clone()]).compact()).await
+        && let Ok(entry) = ctx.kernel("getmempoolentry", Value::arr([tx.member("txid").clone()])).await
     {
         tx.push("vsize_adjusted", parse(&entry)?.member("vsize").clone());
     }
@@ -99,8 +99,7 @@ async fn add_if_in_mempool(ctx: &Ctx, tx: &mut Value) -> Result<(), RpcError> {
 }
 
 /// The transactions of the call's first argument.
-fn transactions(params: &str, name: &str) -> Result<Vec<Transaction>, RpcError> {
-    let mut params = parse(params)?;
+fn transactions(mut params: Value, name: &str) -> Vec<Transaction> {
     let list = argument(&mut params, 0, name).and_then(|list| list.as_arr()).unwrap_or_default();
-    Ok(list.iter().filter_map(|hex| deserialize_hex(hex.val_str()).ok()).collect())
+    list.iter().filter_map(|hex| deserialize_hex(hex.val_str()).ok()).collect()
 }

@@ -110,7 +110,7 @@ async fn help(ctx: Ctx, args: Args) -> RpcResult {
     let wallets = ctx.services.wallets.is_some();
     let command = args.opt_str("command")?.unwrap_or_default();
     if command == DUMP {
-        let kernel = ctx.kernel("help", format!("[\"{DUMP}\"]")).await?;
+        let kernel = ctx.kernel("help", Value::arr([DUMP])).await?;
         return dump(&kernel, wallets);
     }
     if command.is_empty() {

@@ -40,7 +40,7 @@ async fn verify(ctx: Ctx, args: Args) -> Result<ProofCheck, RpcError> {
         let reason = Some(format!("The signature's PSBT is too large: {error}"));
         return Ok(ProofCheck { result: Verdict::Invalid, reason, format: Some("pof".into()), ..Default::default() });
     }
-    let request = Value::arr([args.str("address")?, signature, args.str("message")?]).compact();
+    let request = Value::arr([args.str("address")?, signature, args.str("message")?]);
     let answer = ctx.kernel(KERNEL_METHOD, request).await?;
     serde_json::from_str(&answer)
         .map_err(|error| RpcError::internal(format!("the kernel's verdict is unreadable: {error}")))

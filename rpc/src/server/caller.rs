@@ -22,6 +22,6 @@ impl Caller {
     pub async fn call(&self, wallet: Option<&str>, method: &str, params: Vec<Value>) -> Result<Value, RpcError> {
         let services = Arc::clone(self.0.services());
         let ctx = Ctx { services, user: String::new(), wallet: wallet.map(str::to_owned), uri: "/".to_owned() };
-        self.0.call_for_value(method, &Value::Arr(params), ctx).await
+        self.0.call_for_value(method, Value::Arr(params), ctx).await
     }
 }

@@ -303,8 +303,10 @@ fn forbidden(envelope: &Envelope, method: &str, ctx: &Ctx, shared: &Shared) -> R
     }
 }
 
-async fn call(envelope: &Envelope, ctx: &Ctx, shared: &Shared, sequel: &mut Sequel) -> Result<String, RpcError> {
-    let outcome = shared.call(&envelope.method, &envelope.params, ctx.clone()).await;
+/// Takes the parameters out of the envelope, since they may be megabytes.
+async fn call(envelope: &mut Envelope, ctx: &Ctx, shared: &Shared, sequel: &mut Sequel) -> Result<String, RpcError> {
+    let params = std::mem::take(&mut envelope.params);
+    let outcome = shared.call(&envelope.method, params, ctx.clone()).await;
     if outcome.is_ok() && envelope.method == "stop" {
         *sequel = Sequel::Stop;
     } else if outcome.is_ok() && states::restarts(&envelope.method) {
@@ -321,7 +323,8 @@ async fn single(envelope: &mut Envelope, request: Value, ctx: &Ctx, shared: &Sha
     if !shared.access.may_call(&ctx.user, &envelope.method) {
         return forbidden(envelope, &envelope.method, ctx, shared);
     }
-    reply(envelope, call(envelope, ctx, shared, sequel).await)
+    let outcome = call(envelope, ctx, shared, sequel).await;
+    reply(envelope, outcome)
 }
 
 async fn batch(
@@ -343,7 +346,7 @@ async fn batch(
             Ok(()) if states::restarts(&envelope.method) => envelope.reply(Err(&needs_own_request(&envelope.method))),
             Ok(()) => {
                 note(&envelope, ctx);
-                match call(&envelope, ctx, shared, sequel).await {
+                match call(&mut envelope, ctx, shared, sequel).await {
                     Ok(result) => envelope.reply(Ok(&result)),
                     Err(error) => envelope.reply(Err(&error)),
                 }

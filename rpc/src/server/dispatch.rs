@@ -35,15 +35,8 @@ type Slot = Arc<OnceLock<Result<String, RpcError>>>;
 #[derive(Clone)]
 struct Call {
     ctx: Ctx,
-    params: Parameters,
+    params: Value,
     slot: Slot,
-}
-
-/// The parameters, in the form that their handler reads.
-#[derive(Clone)]
-enum Parameters {
-    ForCore(String),
-    Own(Value),
 }
 
 /// The registered methods.
@@ -82,17 +75,13 @@ impl Dispatcher {
     }
 
     /// Calls a method; the result is JSON text.
-    pub async fn call(&self, method: &str, params: &Value, ctx: Ctx) -> Result<String, RpcError> {
+    pub async fn call(&self, method: &str, params: Value, ctx: Ctx) -> Result<String, RpcError> {
         self.check_warm()?;
-        psbt_size::check(method, params)?;
+        psbt_size::check(method, &params)?;
         let (Some(callback), Some(declared)) = (self.module.method(method), methods::declaration(method)) else {
             return Err(compat::legacy::not_found(&self.services, method));
         };
 
-        let params = match declared.method.handler {
-            Handler::Kernel | Handler::KernelBrief => Parameters::ForCore(params.compact()),
-            Handler::Local(_) | Handler::Wallet => Parameters::Own(params.clone()),
-        };
         let slot = Slot::default();
         let mut extensions = Extensions::new();
         extensions.insert(Call { ctx, params, slot: Arc::clone(&slot) });
@@ -117,7 +106,7 @@ impl Dispatcher {
     }
 
     /// [`Self::call`], with the result parsed.
-    pub(crate) async fn call_for_value(&self, method: &str, params: &Value, ctx: Ctx) -> Result<Value, RpcError> {
+    pub(crate) async fn call_for_value(&self, method: &str, params: Value, ctx: Ctx) -> Result<Value, RpcError> {
         let result = self.call(method, params, ctx).await?;
         Value::parse(&result).map_err(|error| RpcError::internal(format!("unreadable result of {method}: {error}")))
     }
@@ -149,9 +138,9 @@ fn callback_of(declared: &'static Declaration) -> MethodCallback {
 
 async fn run(declared: &'static Declaration, mut extensions: Extensions) {
     let Some(Call { ctx, params, slot }) = extensions.remove() else { return };
-    let outcome = match params {
-        Parameters::ForCore(params) => answer_by_core(&declared.method, params, &ctx).await,
-        Parameters::Own(params) => answer(declared, params, &ctx).await,
+    let outcome = match declared.method.handler {
+        Handler::Kernel | Handler::KernelBrief => answer_by_core(&declared.method, params, &ctx).await,
+        Handler::Local(_) | Handler::Wallet => answer(declared, params, &ctx).await,
     };
     if outcome.is_ok() && declared.effect.broadcasts() {
         ctx.services.control.transaction_submitted().await;
@@ -160,9 +149,9 @@ async fn run(declared: &'static Declaration, mut extensions: Extensions) {
     let _ = slot.set(outcome.map_err(|failed| with_general_reason(&declared.method, failed)));
 }
 
-async fn answer_by_core(method: &'static Method, params: String, ctx: &Ctx) -> Result<String, RpcError> {
-    let completed = compat::psbt::with_default_version(&*ctx.services.control, method, &params);
-    compat::node::call(ctx, method.name, completed.unwrap_or(params)).await
+async fn answer_by_core(method: &'static Method, mut params: Value, ctx: &Ctx) -> Result<String, RpcError> {
+    compat::psbt::apply_default_version(&*ctx.services.control, method, &mut params);
+    compat::node::call(ctx, method.name, params).await
 }
 
 async fn answer(declared: &'static Declaration, params: Value, ctx: &Ctx) -> Result<String, RpcError> {
@@ -193,7 +182,7 @@ fn with_general_reason(method: &Method, failed: RpcError) -> RpcError {
 }
 
 fn run_brief(method: &'static Method, extensions: &Extensions) {
-    let Some(Call { ctx, params: Parameters::ForCore(params), slot }) = extensions.get() else { return };
+    let Some(Call { ctx, params, slot }) = extensions.get() else { return };
     let outcome = ctx.services.kernel.execute(method.name, params, &ctx.user, &ctx.uri);
     let completed = outcome.map(|text| compat::node::complete_brief(ctx, method.name, text));
     let _ = slot.set(completed);

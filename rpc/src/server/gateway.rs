@@ -146,5 +146,5 @@ async fn dispatch(shared: &Shared, limits: Limits, method: &str, params: &str, c
     };
     let place = shared.gate.enter(|| gate::is_urgent(method)).await;
     let place = place.ok_or_else(|| RpcError::misc("Work queue depth exceeded"))?;
-    place.run(shared.call_within(limits, method, &params, ctx)).await
+    place.run(shared.call_within(limits, method, params, ctx)).await
 }

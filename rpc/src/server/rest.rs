@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use keyless_api::error::RpcError;
+use keyless_api::json::Value;
 use tokio::runtime::Handle;
 
 use super::http1::{Request, Response};
@@ -37,7 +38,7 @@ async fn ask_core(content: Vec<u8>, ctx: Ctx) -> Result<Response, RpcError> {
     if let Some(method) = completed_as(&ctx.uri).filter(|_| content_type == JSON) {
         let mut text = String::from_utf8(body).map_err(|error| RpcError::internal(error.to_string()))?;
         text.truncate(text.trim_end().len());
-        return Ok(Response::json(status, compat::node::complete(&ctx, method, "[]", text).await?));
+        return Ok(Response::json(status, compat::node::complete(&ctx, method, Value::Null, text).await?));
     }
     let content_type = CONTENT_TYPES.into_iter().find(|known| *known == content_type).unwrap_or_default();
     Ok(Response { status, content_type, body, ..Response::default() })

@@ -19,7 +19,7 @@ const MAX_MULTISIG_KEYS: u8 = 20;
 
 /// −5 with the reason Core's own decoder gives.
 pub(super) async fn refusal(ctx: &Ctx, text: &str) -> RpcError {
-    let request = Value::arr([text]).compact();
+    let request = Value::arr([text]);
     let reason = match ctx.kernel("validateaddress", request).await {
         Ok(answer) => Value::parse(&answer).ok(),
         Err(error) => return error,

@@ -119,7 +119,7 @@ fn describe(wallet: &Wallet, tx: &TxView, style: &Style<'_>) -> Value {
 
 /// `decoderawtransaction`, with our change outputs marked.
 async fn decoded(ctx: &Ctx, wallet: &LoadedWallet, tx: &TxView) -> Result<Value> {
-    let request = Value::Arr(vec![serialize_hex(tx.tx.as_ref()).into()]).compact();
+    let request = Value::Arr(vec![serialize_hex(tx.tx.as_ref()).into()]);
     let answer = ctx.kernel("decoderawtransaction", request).await?;
     let mut decoded = Value::parse(&answer).map_err(|_| RpcError::internal("the decoded transaction is not JSON"))?;
     let change: Vec<bool> = select::query(wallet, |wallet| {

@@ -144,7 +144,7 @@ fn not_added(text: &str, error: &RpcError) -> RpcError {
 
 /// What Core thinks of blocks that are missing.
 async fn likely_cause(ctx: &Ctx) -> Result<&'static str> {
-    let info = Value::parse(&ctx.kernel("getblockchaininfo", "[]".to_owned()).await?).unwrap_or_default();
+    let info = Value::parse(&ctx.kernel("getblockchaininfo", Value::Arr(Vec::new())).await?).unwrap_or_default();
     if info.member("pruned").as_bool() == Some(true) {
         return Ok(
             " This error could be caused by pruning or data corruption (see bitcoind log for details) and could \
@@ -152,7 +152,7 @@ async fn likely_cause(ctx: &Ctx) -> Result<&'static str> {
                    rescanblockchain RPC).",
         );
     }
-    let states = Value::parse(&ctx.kernel("getchainstates", "[]".to_owned()).await?).unwrap_or_default();
+    let states = Value::parse(&ctx.kernel("getchainstates", Value::Arr(Vec::new())).await?).unwrap_or_default();
     if states.member("chainstates").as_arr().is_some_and(|states| states.len() > 1) {
         return Ok(" This error is likely caused by an in-progress assumeutxo background sync. Check logs or \
                    getchainstates RPC for assumeutxo background sync progress and try again later.");
@@ -175,7 +175,7 @@ fn incomplete(timestamp: i64, scanned: i64, cause: &str) -> Value {
 /// Time and median time of the block that the wallet has come to.
 async fn tip_times(ctx: &Ctx, wallet: &LoadedWallet) -> Result<(i64, i64)> {
     let tip = select::query(wallet, |ledger| ledger.tip().unwrap_or_default().hash)?;
-    let answer = ctx.kernel("getblockheader", Value::arr([tip.to_string()]).compact()).await?;
+    let answer = ctx.kernel("getblockheader", Value::arr([tip.to_string()])).await?;
     let header = Value::parse(&answer).unwrap_or_default();
     let number = |key: &str| header.member(key).as_i64().unwrap_or_default();
     Ok((number("time"), number("mediantime")))

@@ -31,7 +31,7 @@ pub(super) async fn branch(ctx: &Ctx, wallet: &LoadedWallet, tip: BlockHash) -> 
 
     let (mut at, mut fetched, mut bytes) = (tip, Vec::<Block>::new(), 0);
     while bytes < MAX_FETCHED_BYTES {
-        let header = ctx.kernel("getblockheader", Value::arr([at]).compact()).await;
+        let header = ctx.kernel("getblockheader", Value::arr([at])).await;
         let header = header.ok().and_then(|header| Value::parse(&header).ok()).unwrap_or_default();
         let number = |key: &str| header.member(key).as_i64();
         if number("confirmations").is_some_and(|depth| depth >= 0) {
@@ -50,7 +50,7 @@ pub(super) async fn branch(ctx: &Ctx, wallet: &LoadedWallet, tip: BlockHash) -> 
         return Ok(());
     }
     for block in fetched.iter().rev() {
-        ctx.kernel("submitblock", Value::arr([serialize_hex(block)]).compact()).await?;
+        ctx.kernel("submitblock", Value::arr([serialize_hex(block)])).await?;
     }
     wallet.synced().await
 }

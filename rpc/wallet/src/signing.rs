@@ -142,7 +142,7 @@ async fn walletprocesspsbt(ctx: Ctx, args: Args) -> RpcResult {
     let options = match processing_options(&wallet, &args) {
         Ok(options) => options,
         // As in Core, an invalid PSBT is reported first.
-        Err(error) => return Err(ctx.kernel("decodepsbt", Value::arr([text]).compact()).await.err().unwrap_or(error)),
+        Err(error) => return Err(ctx.kernel("decodepsbt", Value::arr([text])).await.err().unwrap_or(error)),
     };
     let signs = options.sign && wallet.settings().private_keys_enabled;
     let options = PsbtOptions { sign: signs, ..options };
@@ -175,7 +175,7 @@ fn transaction_hex(tx: &Transaction) -> String {
 
 /// −22 in the words of Core's own reader.
 pub(super) async fn refusal(ctx: &Ctx, text: &str, reason: &psbt::DecodeError) -> RpcError {
-    match ctx.kernel("decodepsbt", Value::arr([text]).compact()).await {
+    match ctx.kernel("decodepsbt", Value::arr([text])).await {
         Ok(_) => undecodable(format!("TX decode failed {reason}")),
         Err(error) => error,
     }

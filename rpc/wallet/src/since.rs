@@ -84,7 +84,7 @@ async fn ancestor(ctx: &Ctx, block: BlockHash, height: u32, depth: u32) -> Resul
     if depth == 0 {
         return Ok(block.into());
     }
-    let active = ctx.kernel("getblockhash", Value::arr([height - depth]).compact()).await;
+    let active = ctx.kernel("getblockhash", Value::arr([height - depth])).await;
     match fork_of(ctx, block).await?.detached.get(depth as usize) {
         Some(stale) => Ok((*stale).into()),
         None => Ok(Value::Raw(active?)),
@@ -116,7 +116,7 @@ async fn fork_of(ctx: &Ctx, block: BlockHash) -> Result<Fork> {
     let mut at = block;
     let mut detached = Vec::new();
     loop {
-        let request = Value::arr([at]).compact();
+        let request = Value::arr([at]);
         let answer = ctx.kernel("getblockheader", request).await?;
         let header = Value::parse(&answer).map_err(|_| RpcError::internal("the block header is not JSON"))?;
         if header.member("confirmations").as_i64().is_some_and(|depth| depth >= 0) {
@@ -133,7 +133,7 @@ async fn removed(ctx: &Ctx, wallet: &LoadedWallet, detached: &[BlockHash], style
     let mut rows = Vec::new();
     for block in detached {
         let unreadable = || RpcError::new(code::RPC_INTERNAL_ERROR, "Can't read block from disk");
-        let answer = ctx.kernel("getblock", Value::arr([*block]).compact()).await.map_err(|_| unreadable())?;
+        let answer = ctx.kernel("getblock", Value::arr([*block])).await.map_err(|_| unreadable())?;
         let block = Value::parse(&answer).map_err(|_| unreadable())?;
         for entry in block.member("tx").as_arr().unwrap_or_default() {
             let txid = params::txid_of(entry)?;

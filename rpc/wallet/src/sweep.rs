@@ -206,7 +206,7 @@ fn reused_coins_left(wallet: &Wallet, filter: &CoinFilter) -> Option<String> {
 /// The lock time against fee sniping, if the chain is current.
 async fn current_lock_time(ctx: &Ctx, wallet: &LoadedWallet) -> Result<LockTime> {
     let tip = select::query(wallet, |wallet| wallet.tip().unwrap_or_default())?;
-    let header = ctx.kernel("getblockheader", Value::arr([tip.hash]).compact()).await?;
+    let header = ctx.kernel("getblockheader", Value::arr([tip.hash])).await?;
     let time = Value::parse(&header).ok().and_then(|header| header.member("time").as_i64()).unwrap_or(0);
     let [time, now] = [time, ctx.services.control.time_secs()].map(|seconds| u64::try_from(seconds).unwrap_or(0));
     Ok(if is_tip_current(time, now) {

@@ -1,5 +1,6 @@
 //! Core's RPC table through the safe interface.
 
+use keyless_api::json::Value;
 use keyless_kernel::RpcCall;
 use serde_json::json;
 
@@ -12,7 +13,7 @@ fn results_keep_cores_number_format() {
     let node = Node::open(dir.path(), &[]);
     node.mine(1);
     let out = build::coinbase_of(&node, 1);
-    let text = node.kernel.rpc(RpcCall::internal("gettxout", &json!([out.txid, 0]).to_string())).unwrap();
+    let text = node.kernel.rpc(RpcCall::internal("gettxout", &Value::of(&json!([out.txid, 0])))).unwrap();
     assert!(text.contains("\"value\":50.00000000,"), "{text}");
     node.close();
 }
@@ -24,7 +25,22 @@ fn a_result_has_cores_escapes_and_no_spaces() {
     let node = Node::open(dir.path(), &[]);
     let strings = r#""","plain é/","a\"","a\\","a\n","\u001f","\u007f""#;
     let params = format!(r#"[[{strings}],{{"key\t":{{}},"twice":[[],null],"twice":false}},true,-1.50e+3]"#);
-    assert_eq!(node.kernel.rpc(RpcCall::internal("echojson", &params)).unwrap(), params);
+    assert_eq!(node.kernel.rpc(RpcCall::internal("echojson", &Value::parse(&params).unwrap())).unwrap(), params);
+    node.close();
+}
+
+#[test]
+fn json_within_an_error_is_indented_as_by_core() {
+    crate::own_process!();
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::open(dir.path(), &[]);
+    let error = node.kernel.rpc(RpcCall::internal("gettxout", &Value::of(&json!([1, "x"])))).unwrap_err();
+    let expected = r#"Wrong type passed:
+{
+    "Position 1 (txid)": "JSON value of type number is not of expected type string",
+    "Position 2 (n)": "JSON value of type string is not of expected type number"
+}"#;
+    assert_eq!(error.message, expected);
     node.close();
 }
 
@@ -64,7 +80,7 @@ fn waiting_calls_end_at_stop() {
                 }
                 _ => json!([]),
             };
-            std::thread::spawn(move || kernel.rpc(RpcCall::internal(method, &params.to_string())))
+            std::thread::spawn(move || kernel.rpc(RpcCall::internal(method, &Value::of(&params))))
         })
         .collect();
     loop {
@@ -122,6 +138,6 @@ fn calls_after_shutdown_are_refused() {
     let kernel = node.kernel.clone();
     node.close();
     assert_eq!(kernel.tip(), Err(keyless_kernel::KernelError::NotRunning));
-    assert_eq!(kernel.rpc(RpcCall::internal("getblockcount", "[]")).unwrap_err().code, -9);
+    assert_eq!(kernel.rpc(RpcCall::internal("getblockcount", &Value::Arr(Vec::new()))).unwrap_err().code, -9);
     kernel.shutdown().unwrap();
 }

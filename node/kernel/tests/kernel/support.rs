@@ -62,7 +62,7 @@ impl Node {
     }
 
     pub fn try_rpc(&self, method: &str, params: Value) -> Result<Value, RpcFailure> {
-        let result = self.kernel.rpc(RpcCall::internal(method, &params.to_string()))?;
+        let result = self.kernel.rpc(RpcCall::internal(method, &keyless_api::json::Value::of(&params)))?;
         Ok(serde_json::from_str(&result).unwrap())
     }
 

@@ -146,7 +146,8 @@ fn a_panic_in_a_handler_is_caught_and_logged() {
     let dir = tempfile::tempdir().unwrap();
     let sink = Arc::new(Panics(AtomicUsize::new(0)));
     let kernel = start_with(dir.path(), sink.clone());
-    let mine = keyless_kernel::RpcCall::internal("generatetodescriptor", r#"[2, "raw(51)"]"#);
+    let params = keyless_api::json::Value::parse(r#"[2, "raw(51)"]"#).unwrap();
+    let mine = keyless_kernel::RpcCall::internal("generatetodescriptor", &params);
     // Without its checksum the descriptor is accepted too.
     kernel.rpc(mine).unwrap();
     kernel.sync_notifications().unwrap();

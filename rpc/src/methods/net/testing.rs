@@ -59,7 +59,7 @@ pub async fn sendmsgtopeer(ctx: Ctx, args: Args) -> RpcResult {
 #[reads]
 pub async fn mockscheduler(ctx: Ctx, args: Args) -> RpcResult {
     let delta_secs: i64 = args.int("delta_time")?;
-    ctx.kernel("mockscheduler", format!("[{delta_secs}]")).await?;
+    ctx.kernel("mockscheduler", Value::arr([delta_secs])).await?;
     let by = Duration::from_secs(u64::try_from(delta_secs).unwrap_or(0));
     ctx.services.network.advance_schedule(by).await?;
     Ok(Value::Null)

@@ -32,7 +32,7 @@ pub async fn check(dispatcher: &Dispatcher, method: &str, params: &Value, ctx: &
     let mut kinds = Vec::new();
     for list in lists {
         let peek = (*list == "listpendingapprovals").then_some(true);
-        let rows = dispatcher.call_for_value(list, &Value::obj().with_opt("peek", peek), ctx.clone()).await?;
+        let rows = dispatcher.call_for_value(list, Value::obj().with_opt("peek", peek), ctx.clone()).await?;
         let is_named = |row: &&Value| row.member("id").as_str().is_some_and(|id| id.starts_with(&prefix));
         let kind = |row: &Value| match *list {
             "listpaymentrequests" => "payment".to_owned(),

@@ -45,7 +45,13 @@ impl Twin {
 }
 
 impl KernelRpc for Twin {
-    fn execute(&self, method: &str, params: &str, user: &str, uri: &str) -> Result<String, RpcError> {
+    fn execute(
+        &self,
+        method: &str,
+        params: &keyless_api::json::Value,
+        user: &str,
+        uri: &str,
+    ) -> Result<String, RpcError> {
         match method {
             "getblockcount" => Ok("7".into()),
             "getblockhash" => Err(RpcError::invalid_parameter("Block height out of range")),
@@ -55,7 +61,7 @@ impl KernelRpc for Twin {
                 drop(self.signal.wait_while(released, |released| !*released).unwrap());
                 Ok("{}".into())
             }
-            _ => Ok(format!("[\"{method}\",{params},\"{user}\",\"{uri}\"]")),
+            _ => Ok(format!("[\"{method}\",{},\"{user}\",\"{uri}\"]", params.compact())),
         }
     }
 
