@@ -1,7 +1,5 @@
 //! Addresses handed out, and the labels on them.
 
-use std::collections::BTreeSet;
-
 use keyless_api::error::{RpcError, code};
 use keyless_api::json::Value;
 use keyless_api_macros::handler;
@@ -93,9 +91,17 @@ async fn listlabels(ctx: Ctx, args: Args) -> RpcResult {
     };
     select::query(&wallet, |ledger| {
         let book = ledger.address_book().labels().filter(|(.., known)| purpose.is_none() || *known == purpose);
-        let mut distinct = BTreeSet::new();
-        distinct.extend(book.map(|(_, label, _)| label));
-        Value::arr(distinct)
+
+        // Most addresses have the empty label, which comes first without any comparison.
+        let mut has_empty = false;
+        let mut names = Vec::new();
+        for (_, label, _) in book {
+            if label.is_empty() { has_empty = true } else { names.push(label) }
+        }
+        names.sort_unstable();
+        names.dedup();
+
+        Value::arr(has_empty.then_some("").into_iter().chain(names))
     })
 }
 
