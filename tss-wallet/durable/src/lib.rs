@@ -120,7 +120,12 @@ pub fn replace_via(temporary: &Path, path: &Path, parts: &[&[u8]]) -> io::Result
     fill_and_rename(temporary, path, contents_of(parts))
 }
 
-fn fill_and_rename(temporary: &Path, path: &Path, fill: impl FnOnce(&fs::File) -> io::Result<()>) -> io::Result<()> {
+/// Like [`replace_via`], for contents that need not fit in memory.
+pub fn fill_and_rename(
+    temporary: &Path,
+    path: &Path,
+    fill: impl FnOnce(&fs::File) -> io::Result<()>,
+) -> io::Result<()> {
     let replaced = write_contents(temporary, fill).and_then(|()| rename(temporary, path));
     if replaced.is_err() {
         // The temporary file may hold secrets. Report the first error, not a failure to remove it.

@@ -25,6 +25,14 @@ namespace {
 
 using namespace rocksdb;
 
+bool HasPrefix(std::string_view path, std::string_view prefix)
+{
+    return path.substr(path.rfind('/') + 1, prefix.size()) == prefix;
+}
+
+// Each opening writes the options anew, and no later one reads them. So they need no sync.
+bool IsOptionsFile(std::string_view path) { return HasPrefix(path, "OPTIONS-"); }
+
 // One user's reference to an open directory. The last reference closes the descriptor.
 class SharedDirectory final : public FSDirectoryWrapper {
 public:
@@ -118,26 +126,28 @@ IOStatus Wrap(IOStatus status, std::unique_ptr<Opened>* opened)
 // Set while the thread creates a database. Its caller syncs the manifest before the first write.
 thread_local bool t_is_creating{false};
 
-// RocksDB syncs a new manifest before CURRENT names it, and again for each column family that it creates. Only the first sync is
-// kept. A power cut may then lose column families that are still empty, which the next opening creates again.
+// A creation opens its manifest again once CURRENT names it, and syncs it for each column family. Those syncs are skipped. A power
+// cut may then lose column families that are still empty, which the next opening creates again.
 class Manifest final : public FSWritableFileOwnerWrapper {
 public:
     using FSWritableFileOwnerWrapper::FSWritableFileOwnerWrapper;
 
     IOStatus Sync(const IOOptions& options, IODebugContext* debug) override
     {
-        const bool can_wait{std::exchange(m_was_synced, true) && t_is_creating};
-        return can_wait ? IOStatus::OK() : target()->Sync(options, debug);
+        return t_is_creating ? IOStatus::OK() : target()->Sync(options, debug);
     }
-
-private:
-    bool m_was_synced{false};
 };
 
-bool HasPrefix(std::string_view path, std::string_view prefix)
-{
-    return path.substr(path.rfind('/') + 1, prefix.size()) == prefix;
-}
+class SparingDirectory final : public FSDirectoryWrapper {
+public:
+    using FSDirectoryWrapper::FSDirectoryWrapper;
+
+    IOStatus FsyncWithDirOptions(const IOOptions& options, IODebugContext* debug, const DirFsyncOptions& cause) override
+    {
+        if (IsOptionsFile(cause.renamed_new_name)) return IOStatus::OK();
+        return FSDirectoryWrapper::FsyncWithDirOptions(options, debug, cause);
+    }
+};
 
 class SparingFileSystem final : public FileSystemWrapper {
 public:
@@ -149,9 +159,20 @@ public:
                              IODebugContext* debug) override
     {
         const IOStatus status{target()->NewWritableFile(name, options, file, debug)};
-        // Each opening writes the options anew, and no later one reads them.
-        if (HasPrefix(name, "OPTIONS-")) return Wrap<UnsyncedFile>(status, file);
-        return t_is_creating && HasPrefix(name, "MANIFEST-") ? Wrap<Manifest>(status, file) : status;
+        return IsOptionsFile(name) ? Wrap<UnsyncedFile>(status, file) : status;
+    }
+
+    IOStatus ReopenWritableFile(const std::string& name, const FileOptions& options, std::unique_ptr<FSWritableFile>* file,
+                                IODebugContext* debug) override
+    {
+        const IOStatus status{target()->ReopenWritableFile(name, options, file, debug)};
+        return HasPrefix(name, "MANIFEST-") ? Wrap<Manifest>(status, file) : status;
+    }
+
+    IOStatus NewDirectory(const std::string& name, const IOOptions& options, std::unique_ptr<FSDirectory>* directory,
+                          IODebugContext* debug) override
+    {
+        return Wrap<SparingDirectory>(target()->NewDirectory(name, options, directory, debug), directory);
     }
 };
 
@@ -165,6 +186,12 @@ public:
                              IODebugContext* debug) override
     {
         return Wrap<UnsyncedFile>(target()->NewWritableFile(name, options, file, debug), file);
+    }
+
+    IOStatus ReopenWritableFile(const std::string& name, const FileOptions& options, std::unique_ptr<FSWritableFile>* file,
+                                IODebugContext* debug) override
+    {
+        return Wrap<UnsyncedFile>(target()->ReopenWritableFile(name, options, file, debug), file);
     }
 
     IOStatus NewDirectory(const std::string& name, const IOOptions& options, std::unique_ptr<FSDirectory>* directory,

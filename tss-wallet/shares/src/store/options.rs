@@ -26,8 +26,16 @@ const TABLE_FORMAT_VERSION: i32 = 7;
 static BLOCK_CACHE: LazyLock<Cache> = LazyLock::new(|| Cache::new_lru_cache(8 << 20));
 
 pub(super) fn database(path: &Path, mode: DBRecoveryMode) -> Result<Options, rocksdb::Error> {
-    // Preallocation reserves 6 MB for the manifest and the log. The option has no setter.
-    let mut options = Options::default().get_options_from_string("allow_fallocate=false")?;
+    let is_new = !path.join("CURRENT").exists();
+    let without_setters = [
+        // Preallocation reserves 6 MB for the manifest and the log.
+        "allow_fallocate=false",
+        // The manifest has the database's ID too.
+        "write_identity_file=false",
+        // A creation would otherwise replace the manifest that it has just written and synced.
+        &format!("reuse_manifest_on_open={is_new}"),
+    ];
+    let mut options = Options::default().get_options_from_string(without_setters.join(";"))?;
     options.set_env(super::file_system::env_of(path));
     options.set_max_open_files(if is_large(path) { MAX_OPEN_FILES_OF_LARGE } else { MAX_OPEN_FILES });
     // The limit is applied to each shard, rounded up.

@@ -60,14 +60,15 @@ pub(super) fn pending<'a>(tag: &[u8], migrations: &'a [Migration]) -> Option<&'a
 /// Tags a new database, or migrates an older one.
 pub(super) fn upgrade(db: &WalletDb, migrations: &[Migration]) -> Result<(), StoreError> {
     let format = format_after(migrations);
-    let write = |mut batch: Batch, version: u32| {
+    let write = |mut batch: Batch, version: u32, sync: Sync| {
         batch.put(Family::Keys, FORMAT_KEY, format.tag_of(version));
-        db.write(&batch, Sync::Yes)
+        db.write(&batch, sync)
     };
-    let Some(tag) = db.get(Family::Keys, FORMAT_KEY)? else { return write(Batch::new(), format.version()) };
+    // No later row reaches the disk without the first tag, which precedes it in the log.
+    let Some(tag) = db.get(Family::Keys, FORMAT_KEY)? else { return write(Batch::new(), format.version(), Sync::No) };
     let pending = pending(&tag, migrations).ok_or_else(|| StoreError::Format(db.path().to_owned()))?;
     let first_target = format.version() + 1 - pending.len() as u32;
-    (first_target..).zip(pending).try_for_each(|(version, migrate)| write(migrate(db)?, version))
+    (first_target..).zip(pending).try_for_each(|(version, migrate)| write(migrate(db)?, version, Sync::Yes))
 }
 
 /// Checks a row that is about to be copied into a database, as from a backup.

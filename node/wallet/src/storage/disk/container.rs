@@ -195,12 +195,8 @@ impl Location {
             own.set_checkpoint_id(fs::read(&id_file).map_err(archive::io(&id_file))?);
         }
         let part = self.part();
-        let written = durable::write_with(&part, |file| archive::encode(&parts, file, &part))
-            .and_then(|()| durable::rename(&part, &self.file));
-        if written.is_err() {
-            let _ = fs::remove_file(&part);
-        }
-        written.map_err(archive::io(&self.file))
+        durable::fill_and_rename(&part, &self.file, |file| archive::encode(&parts, file, &part))
+            .map_err(archive::io(&self.file))
     }
 
     fn set_aside(&self, paths: &[PathBuf], why: &str) -> Result<(), ContainerError> {
@@ -381,19 +377,19 @@ async fn take_over(path: &Path, open: &[Arc<WalletDb>], deadline: Instant) -> Re
     Ok(Arc::clone(db))
 }
 
-/// Closes and deletes the databases of a packed wallet side by side, since that takes longer than the packing. What it cannot delete
-/// is left to [`remove_parts`], which reports the error.
+/// Closes the databases of a packed wallet and deletes their directories, side by side, since that takes longer than the packing.
+/// What it cannot delete is left to [`remove_parts`], which reports the error.
 fn discard(dir: &Path, databases: Vec<&WalletDb>) -> Result<(), ContainerError> {
     // `parts_in` leaves out a directory that holds another wallet, which must not be deleted.
     let parts = archive::parts_in(dir);
-    let is_own = |db: &WalletDb| parts.iter().flatten().any(|part| db.path().starts_with(part));
+    let part_of = |db: &WalletDb| parts.iter().flatten().find(|part| db.path().starts_with(part));
 
     std::thread::scope(|scope| {
         for db in databases {
             scope.spawn(move || {
                 db.close_without_flush();
-                if is_own(db) {
-                    let _ = fs::remove_dir_all(db.path());
+                if let Some(part) = part_of(db) {
+                    let _ = fs::remove_dir_all(part);
                 }
             });
         }

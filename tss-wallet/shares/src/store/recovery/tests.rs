@@ -235,9 +235,10 @@ fn a_creation_that_a_power_cut_ends_among_the_column_families_is_completed() {
     let mut created = files(live.path());
     created.retain(|name, _| !name.to_string_lossy().starts_with("OPTIONS"));
     let manifest = PathBuf::from(String::from_utf8_lossy(&created[Path::new("CURRENT")]).trim_end());
-    let first_family = created[&manifest].windows(4).position(|bytes| bytes == b"keys").unwrap();
+    // Only the first record is synced before CURRENT names the manifest. Its header has seven bytes, with the length at 4.
+    let synced = 7 + usize::from(u16::from_le_bytes([created[&manifest][4], created[&manifest][5]]));
 
-    for length in (first_family..created[&manifest].len()).step_by(23) {
+    for length in (synced..created[&manifest].len()).step_by(23) {
         let dir = tempfile::tempdir().unwrap();
         for (name, bytes) in &created {
             fs::write(dir.path().join(name), if *name == manifest { &bytes[..length] } else { bytes }).unwrap();
