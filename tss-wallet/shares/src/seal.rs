@@ -12,6 +12,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use argon2_rust::params::{Memory, TagLen};
+use argon2_rust::{Algorithm, Argon2, Params, Version};
 use chacha20poly1305::aead::{Aead, KeyInit, Payload};
 use chacha20poly1305::{XChaCha20Poly1305, XNonce};
 use thiserror::Error;
@@ -182,15 +184,13 @@ impl SealKey {
         if memory_kib > MAX_MEMORY_KIB || passes > MAX_PASSES || lanes > MAX_LANES {
             return Err(SealError::Parameters);
         }
-        let cost = argon2::Params::new(memory_kib, passes, lanes, Some(32)).map_err(|_| SealError::Parameters)?;
-        let mut memory = argon2_memory(cost.block_count());
-        let argon = argon2::Argon2::new(argon2::Algorithm::Argon2id, argon2::Version::V0x13, cost);
+        let cost = Params::builder().memory(Memory::kib(memory_kib.into())).passes(passes).lanes(lanes);
+        let cost = cost.tag_len(TagLen::bytes(32)).build().map_err(|_| SealError::Parameters)?;
+        let argon = Argon2::new(Algorithm::Argon2id, Version::V0x13, cost);
 
         let mut key = KeyBytes::zeroed();
-        stack::wipe_after(|| {
-            argon.hash_password_into_with_memory(passphrase, &salt, key.bytes.as_mut_slice(), &mut memory)
-        })
-        .map_err(|_| SealError::Parameters)?;
+        stack::wipe_after(|| argon.hash_into(passphrase, &salt, key.bytes.as_mut_slice()))
+            .map_err(|_| SealError::Parameters)?;
         Ok(Self { key: Arc::new(key), protection: Protection::Passphrase(params) })
     }
 
@@ -199,24 +199,6 @@ impl SealKey {
     pub fn protection(&self) -> &Protection {
         &self.protection
     }
-}
-
-/// Argon2's working memory, on huge pages where the system has them. Small pages make a derivation take half as long again,
-/// which an attacker's would not.
-fn argon2_memory(blocks: usize) -> Vec<argon2::Block> {
-    const HUGE_PAGE_BYTES: usize = 2 << 20;
-    let mut memory: Vec<argon2::Block> = Vec::with_capacity(blocks);
-    let start = memory.as_mut_ptr().cast::<u8>();
-    let unaligned = start.align_offset(HUGE_PAGE_BYTES);
-    if let Some(bytes) = (blocks * size_of::<argon2::Block>()).checked_sub(unaligned) {
-        // SAFETY: the range lies within the allocation, and this advice changes no contents. A refusal only costs time.
-        #[cfg(target_os = "linux")]
-        unsafe {
-            libc::madvise(start.add(unaligned).cast(), bytes - bytes % HUGE_PAGE_BYTES, libc::MADV_HUGEPAGE)
-        };
-    }
-    memory.resize(blocks, argon2::Block::default());
-    memory
 }
 
 /// What a blob belongs to.
@@ -359,6 +341,22 @@ mod tests {
         let wrong = SealKey::from_passphrase(b"battery staple", stored).unwrap();
         assert!(matches!(open(&wrong, &CONTEXT, &sealed), Err(SealError::Refused)));
         assert!(matches!(open(&file_key(), &CONTEXT, &sealed), Err(SealError::OtherProtection("a passphrase"))));
+    }
+
+    #[test]
+    fn the_key_of_a_passphrase_is_that_of_an_independent_argon2() {
+        let odd = |memory_kib, passes, lanes| KdfParams { memory_kib, passes, lanes, salt: [5; 16] };
+        for params in [KdfParams::recommended([9; 16]), odd(8, 1, 1), odd(1_001, 2, 3), odd(4_099, 5, MAX_LANES)] {
+            for passphrase in ["", "correct horse", &"ß\0".repeat(100)] {
+                let cost = argon2::Params::new(params.memory_kib, params.passes, params.lanes, None).unwrap();
+                let mut expected = [0; 32];
+                argon2::Argon2::new(argon2::Algorithm::Argon2id, argon2::Version::V0x13, cost)
+                    .hash_password_into(passphrase.as_bytes(), &params.salt, &mut expected)
+                    .unwrap();
+                let key = SealKey::from_passphrase(passphrase.as_bytes(), params).unwrap();
+                assert_eq!(**key.key.bytes, expected, "{params:?}");
+            }
+        }
     }
 
     #[test]
