@@ -15,6 +15,7 @@ use tokio::sync::{Notify, watch};
 
 use crate::bitcoin_chain::punishable;
 use crate::publisher::Publisher;
+use crate::rpc_backend::network::replying_first;
 use keyless_wallet::{ChainFeed, FeedEvent};
 
 /// The kernel's listener.
@@ -152,6 +153,6 @@ impl Notifications for Events {
         let unknown = || "Peer does not exist".to_owned();
         let network = self.network.get().ok_or_else(unknown)?;
         let id = u64::try_from(peer).map_err(|_| unknown())?;
-        network.fetch_block(id, hash).map_err(|error| error.to_string())
+        replying_first(|| network.fetch_block(id, hash)).map_err(|error| error.to_string())
     }
 }

@@ -11,7 +11,7 @@
 //! `inbox` the owner's queue, `net_addr` addresses on all networks, `i2p` the bridge to I2P, `tor` the control port of
 //! Tor, `bans` what is remembered about hosts, [`permissions`] what some peers may do beyond others, `rolling` sets that
 //! forget, `capture` the files of `-capturemessages`, `command` and `info` what a handle asks and is told, `connection` a
-//! connection's number and type, `connect` name lookups and outgoing connections.
+//! connection's number and type, `connect` name lookups and outgoing connections, `wakeups` when sockets act on a command.
 //!
 //! The owner is a plain thread because the chain's calls block; sockets are tokio tasks. Nothing here calls
 //! the chain from a tokio worker.
@@ -41,6 +41,7 @@ mod status;
 pub(crate) mod stream;
 pub(crate) mod tor;
 mod transport;
+mod wakeups;
 mod wire;
 
 use std::net::SocketAddr;
@@ -59,6 +60,7 @@ pub use config::{Bind, Config, Outbound, Permissions, RelayLimits};
 pub use handle::{ConnectionType, Handle, PeerId, PeerInfo, StartError, Whom};
 pub use message::{decode_addresses, encode_addresses};
 pub use net_addr::{Gossip, Net, NetAddr, Nets};
+pub use wakeups::Wakeups;
 
 use inbox::Inbox;
 use owner::{IdleOwner, Owner, Wiring};

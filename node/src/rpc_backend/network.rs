@@ -8,11 +8,12 @@ use std::sync::OnceLock;
 
 use async_trait::async_trait;
 use bitcoin::Amount;
+use keyless_api::caller::Reply;
 use keyless_api::error::RpcError;
 use keyless_kernel::Kernel;
-use keyless_p2p::bitcoin::Net;
 use keyless_p2p::bitcoin::handle::{ConnectionType, Handle, NetTotals, PeerInfo, Whom};
 use keyless_p2p::bitcoin::permissions::Subnet;
+use keyless_p2p::bitcoin::{Net, Wakeups};
 use keyless_rpc::backend::{self as rpc, Network};
 use keyless_rpc::blocking;
 
@@ -72,6 +73,15 @@ impl NetworkBackend {
         let answer = blocking::run(move || Ok(ask(asked))).await?;
         if handle.is_stopped() { Err(disabled()) } else { Ok(answer) }
     }
+}
+
+/// Runs a command of the network. The sockets act on it as soon as the current call is answered.
+pub fn replying_first<T>(command: impl FnOnce() -> T) -> T {
+    let (answer, wakeups) = Wakeups::hold(command);
+    if let Some(reply) = Reply::current() {
+        reply.keep_until_sent(wakeups);
+    }
+    answer
 }
 
 fn disabled() -> RpcError {
@@ -183,12 +193,12 @@ impl Network for NetworkBackend {
             Ok(subnet) if address.contains('/') => Whom::Subnet(subnet),
             _ => Whom::Address(address.to_owned()),
         };
-        self.with(move |handle| handle.disconnect(whom)).await
+        self.with(move |handle| replying_first(|| handle.disconnect(whom))).await
     }
 
     async fn disconnect_id(&self, id: i64) -> Result<bool, RpcError> {
         let Ok(id) = u64::try_from(id) else { return Ok(false) };
-        self.with(move |handle| handle.disconnect(Whom::Id(id))).await
+        self.with(move |handle| replying_first(|| handle.disconnect(Whom::Id(id)))).await
     }
 
     async fn added_nodes(&self) -> Result<Vec<rpc::AddedNode>, RpcError> {

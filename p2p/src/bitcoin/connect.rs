@@ -1,11 +1,13 @@
 //! Name lookups and outgoing connections: direct, through a SOCKS5 proxy, or through the I2P bridge.
 //!
-//! The owner runs each as a task. Follows Core's `ConnectNode`.
+//! The owner runs each as a task, unless a caller waits and it ends at once. Follows Core's `ConnectNode`.
 
+use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use rand::seq::SliceRandom;
+use socket2::{Domain, Socket, Type};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
@@ -140,12 +142,28 @@ async fn to_address(address: NetAddr, proxy: Option<&Proxy>, deadline: Duration)
     let stream = match (proxy, address.socket()) {
         (Some(proxy), _) => through(proxy, &address.host(), address.port(), deadline).await?,
         (None, Some(socket)) => {
-            let opened = timeout(deadline, TcpStream::connect(socket)).await;
+            let opened = timeout(deadline, open(socket)).await;
             Stream::Tcp(opened.map_err(|_| DialError::of_node("timeout"))?.map_err(DialError::of_node)?)
         }
         (None, None) => return Err(DialError::of_node("its network needs a proxy")),
     };
     Ok(Dialed { stream, remote: Some(address), me: None, session: None, failed: Vec::new() })
+}
+
+/// Like [`TcpStream::connect`], but done at the first poll if the system connects at once, as it does within one machine.
+async fn open(address: SocketAddr) -> io::Result<TcpStream> {
+    let socket = Socket::new(Domain::for_address(address), Type::STREAM.nonblocking(), None)?;
+    if let Err(error) = socket.connect(&address.into())
+        && error.raw_os_error() != Some(libc::EINPROGRESS)
+    {
+        return Err(error);
+    }
+
+    let stream = TcpStream::from_std(socket.into())?;
+    if stream.peer_addr().is_err() {
+        stream.writable().await?;
+    }
+    stream.take_error()?.map_or(Ok(stream), Err)
 }
 
 async fn through(proxy: &Proxy, host: &str, port: u16, deadline: Duration) -> Result<Stream, DialError> {

@@ -342,6 +342,10 @@ async fn batch(
     let asked = requests.len();
     let mut replies = Vec::new();
     for request in requests {
+        // This call may wait for the effect of the one before it.
+        if let Some(reply) = Reply::current() {
+            reply.drop_kept();
+        }
         let reply = match envelope.read(request) {
             Ok(()) if states::restarts(&envelope.method) => envelope.reply(Err(&needs_own_request(&envelope.method))),
             Ok(()) => {

@@ -6,6 +6,7 @@ use std::collections::{HashMap, VecDeque};
 use std::time::{Duration, Instant};
 
 use bitcoin::p2p::ServiceFlags;
+use futures::FutureExt as _;
 use rand::Rng;
 use tokio::sync::oneshot;
 
@@ -291,18 +292,39 @@ impl Owner {
         };
         let ticket = self.dials.next_ticket;
         self.dials.next_ticket += 1;
+        let has_caller = dial.caller.is_some();
         self.dials.pending.insert(ticket, dial);
-        let (deadline, events) = (self.config.connect_timeout, self.events_in.clone());
-        self.runtime.spawn(async move {
+
+        let deadline = self.config.connect_timeout;
+        let mut dialing = Box::pin(async move {
             if let Some(delay) = delay {
                 tokio::time::sleep(delay).await;
             }
-            let result = connect::dial(route, deadline).await;
+            connect::dial(route, deadline).await
+        });
+        // The way through a task and back takes longer than a connection on this machine.
+        if has_caller && let Some(result) = self.poll_once(&mut dialing) {
+            return self.end_dial(ticket, result);
+        }
+
+        let events = self.events_in.clone();
+        self.runtime.spawn(async move {
+            let result = dialing.await;
             let _ = events.send(SocketEvent::Dialed { ticket, result }).await;
         });
     }
 
+    fn poll_once<T>(&self, future: impl Future<Output = T>) -> Option<T> {
+        let _sockets = self.runtime.enter();
+        future.now_or_never()
+    }
+
     pub(super) fn dialed(&mut self, ticket: u64, result: Result<Dialed, DialError>) {
+        self.end_dial(ticket, result);
+        self.start_attempts();
+    }
+
+    fn end_dial(&mut self, ticket: u64, result: Result<Dialed, DialError>) {
         let Some(mut dial) = self.dials.pending.remove(&ticket) else { return };
         let caller = dial.caller.take();
         self.finish_dial(dial, result);
@@ -312,7 +334,6 @@ impl Owner {
             self.publish_status(None);
         }
         drop(caller);
-        self.start_attempts();
     }
 
     fn finish_dial(&mut self, dial: Pending, result: Result<Dialed, DialError>) {

@@ -30,6 +30,7 @@ struct State {
     watchers: Vec<Watcher>,
     /// Tells the work queue that the call has begun to wait.
     on_wait: Option<oneshot::Sender<()>>,
+    kept: Vec<Box<dyn Send>>,
 }
 
 /// The reply to one request, shared by its connection and the calls that work on it.
@@ -112,6 +113,17 @@ impl Reply {
         self.state().joined.take()
     }
 
+    /// Drops a value once the reply is written or given up, or before the next call of a batch.
+    pub fn keep_until_sent(&self, value: impl Send + 'static) {
+        self.state().kept.push(Box::new(value));
+    }
+
+    /// Drops the values of [`Self::keep_until_sent`].
+    pub fn drop_kept(&self) {
+        let kept = std::mem::take(&mut self.state().kept);
+        drop(kept);
+    }
+
     /// Whether both are the reply to the same request.
     pub fn is(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
@@ -131,5 +143,6 @@ pub struct Owed(pub Reply);
 impl Drop for Owed {
     fn drop(&mut self) {
         self.0.report(Delivery::HungUp);
+        self.0.drop_kept();
     }
 }
