@@ -327,7 +327,7 @@ void ThrowErrors(const std::string& fallback)
 
 using namespace keyless;
 
-void kl_free(kl_buf buffer) { std::free(buffer.data); }
+void kl_free(kl_buf buffer) { delete static_cast<std::vector<uint8_t>*>(buffer.owner); }
 
 kl_buf kl_args_parse(kl_in argv)
 {

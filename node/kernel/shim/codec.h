@@ -92,12 +92,11 @@ public:
 
     std::span<const uint8_t> view() const { return m_bytes; }
 
-    kl_buf release() const
+    /** Hands the bytes over without a copy. `kl_free` deletes them. */
+    kl_buf release()
     {
-        auto* data{static_cast<uint8_t*>(std::malloc(m_bytes.size()))};
-        if (!data) std::terminate(); // as Core does when memory runs out
-        std::memcpy(data, m_bytes.data(), m_bytes.size());
-        return {data, m_bytes.size()};
+        auto* const owner{new std::vector<uint8_t>(std::move(m_bytes))};
+        return {owner->data(), owner->size(), owner};
     }
 };
 

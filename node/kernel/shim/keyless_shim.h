@@ -11,6 +11,8 @@
 struct kl_buf {
     uint8_t* data;
     size_t len;
+    //! The vector that holds the data.
+    void* owner;
 };
 
 struct kl_in {

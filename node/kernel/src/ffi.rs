@@ -19,6 +19,8 @@ pub(crate) const STATUS_RPC_ERROR: u8 = 3;
 pub(crate) struct Buffer {
     pub data: *mut u8,
     pub len: usize,
+    /// What `kl_free` deletes.
+    owner: *mut std::ffi::c_void,
 }
 
 /// Memory lent to the shim for one call.
