@@ -2,6 +2,7 @@
 //! what it tells others.
 
 mod addresses;
+mod batches;
 mod dials;
 mod flushes;
 mod hostile;

@@ -22,6 +22,20 @@ async fn one_seed_gives_at_most_32_addresses() {
 }
 
 #[tokio::test]
+async fn a_connection_that_is_not_accepted_at_once_is_awaited() {
+    // A listener whose queue is full drops further attempts without an answer.
+    let listener = closed_port().listen(0).unwrap();
+    let address = listener.local_addr().unwrap();
+    let _queued = open(address).await.unwrap();
+    let mut waiting = std::pin::pin!(open(address));
+    assert!(futures::poll!(&mut waiting).is_pending());
+
+    let _accepted = listener.accept().await.unwrap();
+    let stream = timeout(DEADLINE, waiting).await.unwrap().unwrap();
+    assert_eq!(stream.peer_addr().unwrap(), address);
+}
+
+#[tokio::test]
 async fn the_next_address_of_a_name_is_tried_after_a_failure() {
     let (closed, open) = (closed_port(), TcpListener::bind("127.0.0.1:0").await.unwrap());
     let found = [closed.local_addr().unwrap(), open.local_addr().unwrap()];
