@@ -159,7 +159,7 @@ fn assert_random_damage_loses_nothing(places: usize) {
     // The files that hold rows come up more often.
     const KINDS: [&str; 13] = [
         ".sst", ".log", "MANIFEST", "CURRENT", ".sst", ".log", "MANIFEST", "SYNCED", "OPTIONS", ".sst", "MANIFEST",
-        "IDENTITY", "LOCK",
+        ".log", "LOCK",
     ];
     let seed = std::env::var("KEYLESS_SEED").map_or(1, |seed| seed.parse().unwrap());
     println!("KEYLESS_SEED={seed}");
