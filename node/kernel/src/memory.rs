@@ -20,7 +20,5 @@ pub fn limit_retained_memory() {
         libc::mallopt(libc::M_TRIM_THRESHOLD, 32 << 20);
         // Sessions run on changing threads, and each arena keeps what its last session freed. The default is 8 for each core.
         libc::mallopt(libc::M_ARENA_MAX, 4);
-        // A handler frees thousands of small blocks at once. In fast bins, the next large allocation would have to merge them.
-        libc::mallopt(libc::M_MXFAST, 0);
     }
 }
