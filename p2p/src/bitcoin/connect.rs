@@ -1,6 +1,6 @@
 //! Name lookups and outgoing connections: direct, through a SOCKS5 proxy, or through the I2P bridge.
 //!
-//! The owner runs each as a task, unless a caller waits and it ends at once. Follows Core's `ConnectNode`.
+//! The owner runs each as a task, except a dial that an RPC call awaits and that ends at once. Follows Core's `ConnectNode`.
 
 use std::io;
 use std::net::SocketAddr;

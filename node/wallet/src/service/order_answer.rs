@@ -182,7 +182,7 @@ fn describe(verdict: &Verdict, wallet: &str) -> Order {
         Finding::Unvouched { members } => {
             let cause = format!(
                 "No payment under this key is known to stand, but these members cannot vouch for that, because they were \
-                 repaired or restored around the order's time, or are suspended: {}.",
+                 repaired, restored or rolled back around the order's time, or are suspended: {}.",
                 names(members).join(", ")
             );
             undecided(Reason::MayStillBePaid, &cause, &[], members)

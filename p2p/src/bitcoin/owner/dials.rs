@@ -302,7 +302,7 @@ impl Owner {
             }
             connect::dial(route, deadline).await
         });
-        // The way through a task and back takes longer than a connection on this machine.
+        // A loopback connection opens in less time than a task needs to start and report back.
         if has_caller && let Some(result) = self.poll_once(&mut dialing) {
             return self.end_dial(ticket, result);
         }

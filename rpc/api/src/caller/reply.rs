@@ -30,6 +30,7 @@ struct State {
     watchers: Vec<Watcher>,
     /// Tells the work queue that the call has begun to wait.
     on_wait: Option<oneshot::Sender<()>>,
+    /// Values whose drop must wait for the reply, such as the wake-ups of peers' sockets.
     kept: Vec<Box<dyn Send>>,
 }
 
