@@ -194,6 +194,19 @@ impl SealKey {
         Ok(Self { key: Arc::new(key), protection: Protection::Passphrase(params) })
     }
 
+    /// Derives the old and the new key of a change of passphrase, each on a core of its own.
+    ///
+    /// # Errors
+    /// As [`Self::from_passphrase`].
+    pub fn for_change(old: (&[u8], KdfParams), new: (&[u8], KdfParams)) -> Result<(Self, Self), SealError> {
+        let derive = |(passphrase, params)| Self::from_passphrase(passphrase, params);
+        std::thread::scope(|scope| {
+            let new = scope.spawn(|| derive(new));
+            let old = derive(old)?;
+            Ok((old, new.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?))
+        })
+    }
+
     /// How the key was made.
     #[must_use]
     pub fn protection(&self) -> &Protection {
@@ -357,6 +370,17 @@ mod tests {
                 assert_eq!(**key.key.bytes, expected, "{params:?}");
             }
         }
+    }
+
+    #[test]
+    fn a_change_derives_each_key_from_its_own_passphrase_and_parameters() {
+        let params = |salt| KdfParams { memory_kib: 64, passes: 1, lanes: 1, salt: [salt; 16] };
+        let alone = |passphrase, salt| **SealKey::from_passphrase(passphrase, params(salt)).unwrap().key.bytes;
+        let (old, new) = SealKey::for_change((b"old", params(1)), (b"new", params(2))).unwrap();
+        assert_eq!([**old.key.bytes, **new.key.bytes], [alone(b"old", 1), alone(b"new", 2)]);
+
+        let too_costly = KdfParams { passes: MAX_PASSES + 1, ..params(1) };
+        assert!(matches!(SealKey::for_change((b"old", too_costly), (b"new", params(2))), Err(SealError::Parameters)));
     }
 
     #[test]

@@ -51,8 +51,11 @@ pub fn encrypt_unopened(
 
 /// Derives a sealing key from a passphrase and a fresh salt.
 fn fresh_key(passphrase: &[u8]) -> Result<SealKey, SealError> {
-    let salt: [u8; 16] = entropy::bytes();
-    SealKey::from_passphrase(passphrase, KdfParams::recommended(salt))
+    SealKey::from_passphrase(passphrase, fresh_params())
+}
+
+fn fresh_params() -> KdfParams {
+    KdfParams::recommended(entropy::bytes())
 }
 
 /// Turns the failure that a wrong passphrase causes into `Ok(false)`, and keeps every other error.
@@ -154,7 +157,8 @@ impl SealedShare {
 
     /// Unlocks the share. Returns false if the passphrase is wrong.
     pub fn unlock(&self, passphrase: &[u8]) -> Result<bool, StateError> {
-        let Some(key) = self.key_from_passphrase(passphrase)? else { return Ok(false) };
+        let Protection::Passphrase(params) = self.store.protection()? else { return Ok(false) };
+        let key = SealKey::from_passphrase(passphrase, params)?;
         match self.store.unlock(&key) {
             Ok(share) => {
                 let mut memory = self.memory();
@@ -169,8 +173,8 @@ impl SealedShare {
     /// Reseals the share with a new passphrase, without locking or unlocking it. Returns false if the old passphrase is
     /// wrong.
     pub fn change_passphrase(&self, old: &[u8], new: &[u8]) -> Result<bool, StateError> {
-        let Some(key) = self.key_from_passphrase(old)? else { return Ok(false) };
-        let fresh = fresh_key(new)?;
+        let Protection::Passphrase(params) = self.store.protection()? else { return Ok(false) };
+        let (key, fresh) = SealKey::for_change((old, params), (new, fresh_params()))?;
         match self.store.reseal(&key, &fresh, seal_nonce) {
             Ok(()) => {
                 let mut memory = self.memory();
@@ -277,13 +281,6 @@ impl SealedShare {
         memory.key = None;
         self.nonces.clear();
         Ok(())
-    }
-
-    fn key_from_passphrase(&self, passphrase: &[u8]) -> Result<Option<SealKey>, StateError> {
-        match self.store.protection()? {
-            Protection::Passphrase(params) => Ok(Some(SealKey::from_passphrase(passphrase, params)?)),
-            Protection::KeyFile => Ok(None),
-        }
     }
 }
 
