@@ -55,6 +55,11 @@ mod rocksdb {
     /// The database itself needs this one.
     const NEEDED: &str = "utilities/transactions/snapshot_checker.cc";
 
+    /// Each opening writes the options of all column families to a file, and parses it again to check it. That is a third of the
+    /// time to create a database. Only RocksDB's own tools read the file, and no setting turns it off, so the call is left out.
+    const OPENING: &str = "db/db_impl/db_impl_open.cc";
+    const WRITE_OPTIONS_FILE: &str = "impl->WriteOptionsFile(write_options, true /*db_mutex_already_held*/)";
+
     pub fn build() -> Result<()> {
         let source = PathBuf::from(env::var("DEP_ROCKSDB_CARGO_MANIFEST_DIR")?);
         // With -Og, which compiles as fast as -O0, most of a unit's time goes to its headers, so larger units pay.
@@ -70,7 +75,7 @@ mod rocksdb {
         let native = NativeDir::open("rocksdb")?;
         let directory = native.path();
         native.follow(&[
-            format!("{} -O{opt_level} {DEFINES:?} {left_out:?}", source.display()),
+            format!("{} -O{opt_level} {DEFINES:?} {left_out:?} {WRITE_OPTIONS_FILE}", source.display()),
             compiler_input(compiler.try_get_compiler()?.path(), "CXXFLAGS")?,
         ])?;
 
@@ -111,7 +116,8 @@ mod rocksdb {
                 texts.push(std::mem::take(&mut text));
                 bytes = 0;
             }
-            text += &format!("#include \"{file}\"\n");
+            text +=
+                &if file == OPENING { opening_without_options_file(source)? } else { format!("#include \"{file}\"\n") };
             bytes += fs::metadata(source.join("rocksdb").join(file))?.len();
         }
         texts.push(text);
@@ -121,6 +127,14 @@ mod rocksdb {
             Ok(unit)
         };
         texts.into_iter().enumerate().map(write).collect()
+    }
+
+    fn opening_without_options_file(source: &Path) -> Result<String> {
+        let text = fs::read_to_string(source.join("rocksdb").join(OPENING))?;
+        if text.matches(WRITE_OPTIONS_FILE).count() != 1 {
+            return Err(format!("RocksDB has changed {OPENING}. Update WRITE_OPTIONS_FILE in {}.", file!()).into());
+        }
+        Ok(text.replace(WRITE_OPTIONS_FILE, "Status::OK()"))
     }
 
     fn compiler(source: &Path) -> Result<cc::Build> {

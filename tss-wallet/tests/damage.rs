@@ -157,9 +157,8 @@ fn assert_sound(outcomes: &[Result<bool, String>]) {
 
 fn assert_random_damage_loses_nothing(places: usize) {
     // The files that hold rows come up more often.
-    const KINDS: [&str; 13] = [
-        ".sst", ".log", "MANIFEST", "CURRENT", ".sst", ".log", "MANIFEST", "SYNCED", "OPTIONS", ".sst", "MANIFEST",
-        ".log", "LOCK",
+    const KINDS: [&str; 12] = [
+        ".sst", ".log", "MANIFEST", "CURRENT", ".sst", ".log", "MANIFEST", "SYNCED", ".sst", "MANIFEST", ".log", "LOCK",
     ];
     let seed = std::env::var("KEYLESS_SEED").map_or(1, |seed| seed.parse().unwrap());
     println!("KEYLESS_SEED={seed}");
@@ -196,7 +195,7 @@ fn assert_random_damage_loses_nothing(places: usize) {
 /// Each kind of file is damaged once in each store.
 #[test]
 fn damage_to_each_kind_of_file_never_brings_back_an_older_policy_or_answer() {
-    assert_random_damage_loses_nothing(65);
+    assert_random_damage_loses_nothing(60);
 }
 
 #[test]

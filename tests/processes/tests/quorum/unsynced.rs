@@ -57,7 +57,7 @@ fn a_new_database_syncs_all_its_column_families_at_once_before_its_first_row() {
     let before_first_row = trace.lines().take_while(|line| !line.contains(".log>"));
     // One sync comes before CURRENT names the manifest.
     assert_eq!(before_first_row.filter(|line| line.contains("/w/db/MANIFEST-")).count(), 2, "{trace}");
-    assert!(trace.contains(".log>") && !trace.contains("OPTIONS-"), "{trace}");
+    assert!(trace.contains(".log>"), "{trace}");
 }
 
 #[test]

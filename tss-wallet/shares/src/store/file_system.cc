@@ -30,9 +30,6 @@ bool HasPrefix(std::string_view path, std::string_view prefix)
     return path.substr(path.rfind('/') + 1, prefix.size()) == prefix;
 }
 
-// Each opening writes the options anew, and no later one reads them. So they need no sync.
-bool IsOptionsFile(std::string_view path) { return HasPrefix(path, "OPTIONS-"); }
-
 // One user's reference to an open directory. The last reference closes the descriptor.
 class SharedDirectory final : public FSDirectoryWrapper {
 public:
@@ -138,41 +135,17 @@ public:
     }
 };
 
-class SparingDirectory final : public FSDirectoryWrapper {
-public:
-    using FSDirectoryWrapper::FSDirectoryWrapper;
-
-    IOStatus FsyncWithDirOptions(const IOOptions& options, IODebugContext* debug, const DirFsyncOptions& cause) override
-    {
-        if (IsOptionsFile(cause.renamed_new_name)) return IOStatus::OK();
-        return FSDirectoryWrapper::FsyncWithDirOptions(options, debug, cause);
-    }
-};
-
 class SparingFileSystem final : public FileSystemWrapper {
 public:
     using FileSystemWrapper::FileSystemWrapper;
 
     const char* Name() const override { return "SparingFileSystem"; }
 
-    IOStatus NewWritableFile(const std::string& name, const FileOptions& options, std::unique_ptr<FSWritableFile>* file,
-                             IODebugContext* debug) override
-    {
-        const IOStatus status{target()->NewWritableFile(name, options, file, debug)};
-        return IsOptionsFile(name) ? Wrap<UnsyncedFile>(status, file) : status;
-    }
-
     IOStatus ReopenWritableFile(const std::string& name, const FileOptions& options, std::unique_ptr<FSWritableFile>* file,
                                 IODebugContext* debug) override
     {
         const IOStatus status{target()->ReopenWritableFile(name, options, file, debug)};
         return HasPrefix(name, "MANIFEST-") ? Wrap<Manifest>(status, file) : status;
-    }
-
-    IOStatus NewDirectory(const std::string& name, const IOOptions& options, std::unique_ptr<FSDirectory>* directory,
-                          IODebugContext* debug) override
-    {
-        return Wrap<SparingDirectory>(target()->NewDirectory(name, options, directory, debug), directory);
     }
 };
 

@@ -226,14 +226,24 @@ fn the_names_and_order_of_column_families_are_pinned() {
     assert_eq!(Family::ALL.map(Family::name), names);
 }
 
+#[test]
+fn no_opening_writes_a_file_of_options() {
+    let dir = tempfile::tempdir().unwrap();
+    for _ in 0..2 {
+        drop(WalletDb::open(dir.path()).unwrap());
+        let names = Vec::from_iter(files(dir.path()).into_keys());
+        assert!(names.iter().any(|name| name == Path::new("CURRENT")), "{names:?}");
+        assert!(!names.iter().any(|name| name.to_string_lossy().starts_with("OPTIONS")), "{names:?}");
+    }
+}
+
 /// The manifest is synced only after the last of them.
 #[test]
 fn a_creation_that_a_power_cut_ends_among_the_column_families_is_completed() {
     let live = tempfile::tempdir().unwrap();
     fs::File::create(live.path().join(WATERMARK_FILE)).unwrap();
     let _db = super::open(live.path(), &Watermark::new(live.path()), &[]).unwrap();
-    let mut created = files(live.path());
-    created.retain(|name, _| !name.to_string_lossy().starts_with("OPTIONS"));
+    let created = files(live.path());
     let manifest = PathBuf::from(String::from_utf8_lossy(&created[Path::new("CURRENT")]).trim_end());
     // Only the first record is synced before CURRENT names the manifest. Its header has seven bytes, with the length at 4.
     let synced = 7 + usize::from(u16::from_le_bytes([created[&manifest][4], created[&manifest][5]]));
