@@ -4,7 +4,9 @@
 //! starts after RPC does: until then there are no peers.
 
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::OnceLock;
+use std::task::{Context, Poll, Waker};
 
 use async_trait::async_trait;
 use bitcoin::Amount;
@@ -73,15 +75,33 @@ impl NetworkBackend {
         let answer = blocking::run(move || Ok(ask(asked))).await?;
         if handle.is_stopped() { Err(disabled()) } else { Ok(answer) }
     }
+
+    /// Dials a node. Returns false if there is no room for another connection of this kind.
+    async fn attempt(&self, node: &str, kind: ConnectionType, v2: bool) -> Result<bool, RpcError> {
+        let mut attempt = pin!(self.handle().ok_or_else(disabled)?.attempt_connection(node, kind, v2));
+        let (first_poll, wakeups) = Wakeups::hold(|| attempt.as_mut().poll(&mut Context::from_waker(Waker::noop())));
+        if let Poll::Ready(has_room) = first_poll {
+            wake_after_reply(wakeups);
+            return Ok(has_room);
+        }
+
+        // No socket may wait for a distant node.
+        drop(wakeups);
+        Ok(attempt.await)
+    }
 }
 
 /// Runs a command of the network. The sockets act on it as soon as the current call is answered.
 pub fn replying_first<T>(command: impl FnOnce() -> T) -> T {
     let (answer, wakeups) = Wakeups::hold(command);
+    wake_after_reply(wakeups);
+    answer
+}
+
+fn wake_after_reply(wakeups: Wakeups) {
     if let Some(reply) = Reply::current() {
         reply.keep_until_sent(wakeups);
     }
-    answer
 }
 
 fn disabled() -> RpcError {
@@ -174,8 +194,7 @@ impl Network for NetworkBackend {
 
     async fn connect_once(&self, node: &str, v2: bool) -> Result<(), RpcError> {
         // Manual connections always have room.
-        self.handle().ok_or_else(disabled)?.attempt_connection(node, ConnectionType::Manual, v2).await;
-        Ok(())
+        self.attempt(node, ConnectionType::Manual, v2).await.map(drop)
     }
 
     async fn add_connection(&self, node: &str, kind: &str, v2: bool) -> Result<bool, RpcError> {
@@ -185,7 +204,7 @@ impl Network for NetworkBackend {
             "addr-fetch" => ConnectionType::AddrFetch,
             _ => ConnectionType::Feeler,
         };
-        Ok(self.handle().ok_or_else(disabled)?.attempt_connection(node, kind, v2).await)
+        self.attempt(node, kind, v2).await
     }
 
     async fn disconnect_address(&self, address: &str) -> Result<bool, RpcError> {

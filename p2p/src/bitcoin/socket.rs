@@ -19,7 +19,7 @@ use super::i2p;
 use super::net_addr::NetAddr;
 use super::stream::{Stream, WriteHalf};
 use super::transport::{self, Counters, Input, Opened, Opening, Seal, TransportError, Unseal};
-use super::wakeups::holdable;
+use super::wakeups;
 use super::wire::{Frame, FrameError};
 
 /// A peer is disconnected when this much waits beyond its send buffer. Its requests pause when the buffer is full, so the
@@ -200,7 +200,7 @@ pub(crate) fn open(
         limit: config.max_send_bytes,
     };
     let connection = Connection { id, config, events, counters, incoming, signalled, _session: session };
-    runtime.spawn(holdable(run(stream, connection, queue, closing)));
+    wakeups::spawn(runtime, run(stream, connection, queue, closing));
     link
 }
 

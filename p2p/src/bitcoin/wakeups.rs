@@ -3,10 +3,13 @@
 //! A thread that is woken often takes the core of the thread that woke it, and the caller then waits for the socket's work.
 
 use std::cell::RefCell;
+use std::fmt;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Wake, Waker};
+
+use tokio::runtime::Handle as Runtime;
 
 thread_local! {
     /// `Some` while the thread is in [`Wakeups::hold`].
@@ -14,9 +17,15 @@ thread_local! {
 }
 
 /// The socket tasks that a command has given work. They are woken when this is dropped.
-#[derive(Debug, Default)]
+#[derive(Default)]
 #[must_use]
-pub struct Wakeups(Vec<Waker>);
+pub struct Wakeups(Vec<Box<dyn FnOnce() + Send>>);
+
+impl fmt::Debug for Wakeups {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Wakeups").field(&self.0.len()).finish()
+    }
+}
 
 impl Wakeups {
     /// Runs a command, which must not wait for a socket, and holds back the wake-ups that it causes on this thread.
@@ -37,7 +46,17 @@ impl Wakeups {
 
 impl Drop for Wakeups {
     fn drop(&mut self) {
-        self.0.drain(..).for_each(Waker::wake);
+        self.0.drain(..).for_each(|wake| wake());
+    }
+}
+
+/// Runs `wake` now, unless the thread is in [`Wakeups::hold`].
+fn wake_or_hold(wake: impl FnOnce() + Send + 'static) {
+    // A thread that is ending has lost its variables, and may still drop a connection.
+    if HELD.try_with(|held| held.borrow().is_some()) == Ok(true) {
+        HELD.with_borrow_mut(|held| held.get_or_insert_default().0.push(Box::new(wake)));
+    } else {
+        wake();
     }
 }
 
@@ -45,20 +64,18 @@ struct Holdable(Waker);
 
 impl Wake for Holdable {
     fn wake(self: Arc<Self>) {
-        self.wake_by_ref();
-    }
-
-    fn wake_by_ref(self: &Arc<Self>) {
-        let hold = |held: &RefCell<Option<Wakeups>>| held.borrow_mut().as_mut().map(|held| held.0.push(self.0.clone()));
-        // A thread that is ending has lost its variables, and may still drop a connection.
-        if HELD.try_with(hold).ok().flatten().is_none() {
-            self.0.wake_by_ref();
-        }
+        wake_or_hold(move || self.0.wake_by_ref());
     }
 }
 
-/// Makes a task whose wake-ups [`Wakeups::hold`] can hold back. Spawn the result, because it keeps its first waker.
-pub(super) async fn holdable<T>(task: impl Future<Output = T>) -> T {
+/// Spawns a task whose start and wake-ups [`Wakeups::hold`] can hold back.
+pub(super) fn spawn(runtime: &Runtime, task: impl Future<Output = ()> + Send + 'static) {
+    let runtime = runtime.clone();
+    wake_or_hold(move || drop(runtime.spawn(holdable(task))));
+}
+
+/// The result must be a task of its own, because it keeps its first waker.
+async fn holdable<T>(task: impl Future<Output = T>) -> T {
     let own = poll_fn(|context| context.waker().clone().into()).await;
     let waker = Waker::from(Arc::new(Holdable(own)));
 
@@ -97,6 +114,17 @@ mod tests {
 
         drop(wakeups);
         assert!(has_run(&task).await);
+    }
+
+    #[tokio::test]
+    async fn a_task_that_a_command_spawns_starts_when_the_wakeups_are_dropped() {
+        let (sender, mut started) = oneshot::channel();
+        let ((), wakeups) = Wakeups::hold(|| spawn(&Runtime::current(), async { sender.send(()).unwrap() }));
+        yield_now().await;
+        assert!(started.try_recv().is_err());
+
+        drop(wakeups);
+        assert_eq!(started.await, Ok(()));
     }
 
     #[tokio::test]

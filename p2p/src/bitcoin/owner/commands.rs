@@ -74,17 +74,18 @@ impl Owner {
             }
             Command::Unban { subnet, reply } => self.change(&reply, |owner| owner.bans.unban(&subnet)),
             Command::ClearBans(reply) => self.change(&reply, |owner| owner.bans.clear()),
-            // These two only send a message, so they publish no status. The next one has their counters.
+            // These three at most send messages, so they publish no status. The next one has their counters.
             Command::SendRaw { id, command, payload, reply } => {
                 let _ = reply.try_send(self.send_raw(id, &command, payload));
             }
             Command::FetchBlock { id, hash, reply } => {
                 let _ = reply.try_send(self.fetch_block(id, hash));
             }
-            Command::Advance { by, reply } => self.change(&reply, |owner| {
-                owner.advance(by);
-                owner.sweep();
-            }),
+            Command::Advance { by, reply } => {
+                self.advance(by);
+                self.sweep();
+                let _ = reply.try_send(());
+            }
             Command::AwaitRelayPause(reply) => self.relay_pause.add(reply, Instant::now()),
         }
     }
