@@ -8,7 +8,7 @@ mod catch_up;
 mod changes;
 mod query;
 
-use std::cell::OnceCell;
+use std::cell::{OnceCell, RefCell};
 use std::collections::{BTreeSet, HashMap};
 use std::ops::Range;
 
@@ -44,6 +44,8 @@ pub struct Index {
     /// The latest output of each script. [`OutputRow::earlier`] leads to the others.
     latest_outputs: HashMap<ScriptHash, u32>,
     changes: Changes,
+    /// The tree of the headers up to the last checkpoint that a client named, with that block's hash. Clients keep one checkpoint.
+    header_tree: RefCell<Option<(BlockHash, Tree)>>,
 }
 
 struct BlockRow {

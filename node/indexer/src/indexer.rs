@@ -85,4 +85,26 @@ mod tests {
         indexer.read(|_| ()).await.unwrap();
         assert_eq!(node.blocks_read(), 2 * blocks);
     }
+
+    #[tokio::test]
+    async fn a_header_proof_follows_the_checkpoint_and_a_reorganization() {
+        let node = Arc::new(MockNode::with_payments());
+        let indexer = Indexer::new(node.clone());
+        let check = async |checkpoint: u32| {
+            let headers = Vec::from_iter(node.chain().active.iter().map(|block| block.block_hash().to_raw_hash()));
+            let expected = bitcoin::merkle_tree::calculate_root(headers[..=checkpoint as usize].iter().copied());
+            let root = indexer.read(move |index| index.block_at(checkpoint).unwrap().header_proof(0).0).await.unwrap();
+            assert_eq!(Some(root), expected, "checkpoint {checkpoint}");
+        };
+        check(2).await;
+        check(3).await;
+
+        {
+            let mut chain = node.chain();
+            chain.active.truncate(3);
+            chain.mempool.clear();
+            chain.mine();
+        }
+        check(3).await;
+    }
 }

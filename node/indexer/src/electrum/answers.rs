@@ -11,7 +11,6 @@ use super::request::Query;
 use super::version::Protocol;
 use crate::fees;
 use crate::index::{BlockRef, Index, OutputRef, ScriptHash, TxRef};
-use crate::merkle::Tree;
 
 /// One difficulty period.
 const MAX_HEADERS: u32 = 2_016;
@@ -162,9 +161,8 @@ fn with_proof(mut answer: Value, index: &Index, height: u32, checkpoint: u32) ->
             "cp_height must be from {height}, the header's height, to {tip}, the tip's."
         )));
     }
-    let blocks = (0..=checkpoint).filter_map(|height| index.block_at(height));
-    let tree = Tree::new(blocks.map(|block| block.hash().to_raw_hash()).collect());
-    answer["branch"] = json!(tree.branch(height as usize));
-    answer["root"] = json!(tree.root());
+    let (root, branch) = block_at(index, checkpoint)?.header_proof(height);
+    answer["branch"] = json!(branch);
+    answer["root"] = json!(root);
     Ok(answer)
 }

@@ -118,6 +118,18 @@ impl<'a> BlockRef<'a> {
         self.row().tree.get_or_init(build).branch(position)
     }
 
+    /// The root of the headers up to this block, and the branch of the one at `height`.
+    pub fn header_proof(self, height: u32) -> (sha256d::Hash, Vec<sha256d::Hash>) {
+        let mut cached = self.index.header_tree.borrow_mut();
+        // A block's hash commits to all earlier headers, so no reorganization outdates its tree.
+        cached.take_if(|(checkpoint, _)| *checkpoint != self.hash());
+
+        let blocks = (0..=self.height).filter_map(|height| self.index.block_at(height));
+        let leaves = blocks.map(|block| block.hash().to_raw_hash());
+        let (_, tree) = cached.get_or_insert_with(|| (self.hash(), Tree::new(leaves.collect())));
+        (tree.root(), tree.branch(height as usize))
+    }
+
     pub fn txids(self) -> Vec<Txid> {
         self.txs().map(TxRef::txid).collect()
     }
