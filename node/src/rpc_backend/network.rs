@@ -271,7 +271,7 @@ impl Network for NetworkBackend {
     async fn send_message(&self, peer: i64, message: &str, payload: &[u8]) -> Result<bool, RpcError> {
         let Ok(id) = u64::try_from(peer) else { return Ok(false) };
         let (message, payload) = (message.to_owned(), payload.to_vec());
-        self.with(move |handle| handle.send_raw(id, &message, payload)).await
+        self.with(move |handle| replying_first(|| handle.send_raw(id, &message, payload))).await
     }
 }
 

@@ -22,6 +22,7 @@ pub use super::info::{AddedNode, Ban, ConnectionCounts, NetTotals, NetworkInfo, 
 use super::owner::{IdleOwner, Owner};
 use super::permissions::Subnet;
 use super::status::Status;
+use super::wakeups::wake_or_hold;
 
 /// The network could not start.
 #[derive(Debug, thiserror::Error)]
@@ -146,7 +147,20 @@ impl Handle {
 
     /// False if there is no such peer. When it returns, the peer is no longer in [`Self::peers`].
     pub fn disconnect(&self, whom: Whom) -> bool {
-        self.ask(|reply| Command::Disconnect { whom, reply }).unwrap_or(false)
+        // An idle owner runs a queued command before any later command or read, so the caller need not wait for it.
+        let queue_first = |owner: &mut Owner| {
+            owner.has_no_work().then(|| {
+                self.inbox.queue(Command::Disconnect { whom: whom.clone(), reply: sync_channel(0).0 });
+                !owner.named_peers(&whom).is_empty()
+            })
+        };
+        let Some(is_known) = self.idle.borrow(queue_first).flatten() else {
+            return self.ask(|reply| Command::Disconnect { whom, reply }).unwrap_or(false);
+        };
+
+        let inbox = Arc::clone(&self.inbox);
+        wake_or_hold(move || inbox.wake.notify_one());
+        is_known
     }
 
     pub fn ping_all(&self) {

@@ -51,7 +51,7 @@ impl Drop for Wakeups {
 }
 
 /// Runs `wake` now, unless the thread is in [`Wakeups::hold`].
-fn wake_or_hold(wake: impl FnOnce() + Send + 'static) {
+pub(super) fn wake_or_hold(wake: impl FnOnce() + Send + 'static) {
     // A thread that is ending has lost its variables, and may still drop a connection.
     if HELD.try_with(|held| held.borrow().is_some()) == Ok(true) {
         HELD.with_borrow_mut(|held| held.get_or_insert_default().0.push(Box::new(wake)));

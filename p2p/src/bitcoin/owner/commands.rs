@@ -90,14 +90,18 @@ impl Owner {
         }
     }
 
-    fn disconnect(&mut self, whom: &Whom) -> bool {
-        let chosen: Vec<PeerId> = match whom {
+    pub(crate) fn named_peers(&self, whom: &Whom) -> Vec<PeerId> {
+        match whom {
             Whom::Id(id) => self.peers.contains_key(id).then_some(*id).into_iter().collect(),
             Whom::Address(name) => {
                 self.peers.values().find(|peer| peer.name == *name).map(|p| p.id).into_iter().collect()
             }
             Whom::Subnet(subnet) => self.covered(subnet),
-        };
+        }
+    }
+
+    fn disconnect(&mut self, whom: &Whom) -> bool {
+        let chosen = self.named_peers(whom);
         let how = match whom {
             Whom::Id(_) => "id",
             Whom::Address(_) => "address match",
