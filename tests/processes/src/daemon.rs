@@ -20,6 +20,8 @@ use crate::settle::{self, Life};
 use crate::wait::until_polling;
 
 const START_DEADLINE: Duration = Duration::from_secs(60);
+/// bitcoind takes up to a second for each wallet that it loads.
+const CORE_START_DEADLINE: Duration = Duration::from_secs(300);
 /// Between two questions whether it answers.
 const START_POLL: Duration = Duration::from_millis(20);
 const STOP_DEADLINE: Duration = Duration::from_secs(60);
@@ -261,7 +263,8 @@ impl Daemon {
 
     /// The same, asking every `pause`.
     pub fn wait_ready_polling(&mut self, pause: Duration) {
-        until_polling("the node answers", pause, START_DEADLINE, || {
+        let deadline = if self.options.kind == Kind::Core { CORE_START_DEADLINE } else { START_DEADLINE };
+        until_polling("the node answers", pause, deadline, || {
             if let Some(status) = self.child.as_mut().and_then(|child| child.try_wait().ok().flatten()) {
                 panic!("the node ended with {status}: {}\n{}", self.stderr(), tail(&self.log()));
             }
