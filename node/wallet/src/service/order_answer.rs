@@ -44,6 +44,16 @@ fn add_transaction(order: &mut Order, wallet: &Wallet, finding: &Finding) {
         order.payments.push(Output { address, script: script.to_hex_string(), amount });
     }
 
+    // The payment may be in a block that this node has yet to get back, so advice to cancel it would mislead.
+    let seems_unconfirmed = matches!(finding, Finding::Pending { .. } | Finding::Evicted { .. });
+    if let Some(height) = wallet.gaps().replay_until().filter(|_| seems_unconfirmed) {
+        order.message = format!(
+            "The payment may already be confirmed: this node has lost blocks in a crash, or is rebuilding its chain. Ask \
+             again once it is back at height {height}, or ask another member."
+        );
+        return;
+    }
+
     // `bumpfee` and `cancelpayment` refuse a transaction whose parent is missing too, or that has a child.
     if !matches!(finding, Finding::Evicted { .. } | Finding::Abandoned { cancellation: None, .. }) {
         return;

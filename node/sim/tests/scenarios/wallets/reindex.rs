@@ -7,8 +7,11 @@ use bitcoin::{Amount, Block};
 use keyless_cosigner::env::{Chain, sleep};
 use keyless_sim::chain::FakeChain;
 use keyless_sim::cluster::{Node, send, until};
+use keyless_sim::rpc::Client;
 use keyless_wallet::ChainView;
+use serde_json::json;
 
+use crate::idempotency::orders::{KEY, order};
 use crate::replication::answers::stranger;
 use crate::wallets::scan_gaps::warning;
 
@@ -71,6 +74,28 @@ async fn a_reindex_warns_and_resubmits_only_what_was_never_mined() {
     until("the pending payment is back", || chain.mempool_transaction(&pending).is_some()).await;
     assert_eq!(chain.take_submissions().len(), 1);
     assert_eq!((node.balance("w").await, warning(&node)), (balance, None));
+    node.manager.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn nobody_is_advised_to_cancel_an_order_whose_block_is_not_back_yet() {
+    let (chain, node) = funded().await;
+    let client = Client::new(&node.manager, &chain, "operator");
+    let txid = client.call("sendtoaddress", order(KEY)).await.unwrap();
+    chain.mine(&stranger(1));
+    let height = chain.tip().height;
+    let mut blocks = begin_reindex(&node, &chain).await;
+    let last = blocks.pop().unwrap();
+    blocks.into_iter().for_each(|block| chain.reconnect(block));
+    node.manager.directory().load("w", None).await.unwrap();
+
+    let answer = client.call("getpayment", json!([KEY])).await.unwrap();
+    let message = answer["message"].as_str().unwrap();
+    assert_eq!((&answer["txid"], answer["needs"].as_str()), (&txid, Some("block")), "{answer}");
+    assert!(message.contains(&format!("back at height {height}")) && !message.contains("cancel"), "{answer}");
+
+    chain.reconnect(last);
+    assert_eq!(client.call("getpayment", json!([KEY])).await.unwrap()["state"], "confirmed");
     node.manager.shutdown().await;
 }
 
