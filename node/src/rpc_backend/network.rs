@@ -85,7 +85,7 @@ impl NetworkBackend {
             return Ok(has_room);
         }
 
-        // No socket may wait for a distant node.
+        // A remote dial can take seconds, and other peers' sockets must not wait that long.
         drop(wakeups);
         Ok(attempt.await)
     }

@@ -16,7 +16,7 @@ thread_local! {
     static HELD: RefCell<Option<Wakeups>> = const { RefCell::new(None) };
 }
 
-/// The socket tasks that a command has given work. They are woken when this is dropped.
+/// The wake-ups and task starts that a command has caused. They run when this is dropped.
 #[derive(Default)]
 #[must_use]
 pub struct Wakeups(Vec<Box<dyn FnOnce() + Send>>);
@@ -74,7 +74,7 @@ pub(super) fn spawn(runtime: &Runtime, task: impl Future<Output = ()> + Send + '
     wake_or_hold(move || drop(runtime.spawn(holdable(task))));
 }
 
-/// The result must be a task of its own, because it keeps its first waker.
+/// Routes a task's wake-ups through [`wake_or_hold`]. Spawn the result, because it keeps its first waker.
 async fn holdable<T>(task: impl Future<Output = T>) -> T {
     let own = poll_fn(|context| context.waker().clone().into()).await;
     let waker = Waker::from(Arc::new(Holdable(own)));
