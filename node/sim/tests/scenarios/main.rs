@@ -75,6 +75,7 @@ mod idempotency {
     pub mod idempotent_payments;
     pub mod order_doubts;
     pub mod orders;
+    pub mod retries_while_behind;
 }
 
 mod invoices {

@@ -9,7 +9,8 @@
 //! | `decision` | the answer, as a pure function of the history |
 //! | `error` | the refusals, and their advice |
 //!
-//! [`Decider`] acts on that answer, short of paying. It waits for a payment that the call joins.
+//! [`Decider`] acts on that answer, short of paying. It waits for a payment that the call joins, and for the blocks and records that
+//! the answer to a retry depends on.
 
 pub(crate) mod cleared;
 mod decision;
@@ -35,7 +36,8 @@ use crate::payments::decide::error::SendError;
 use crate::payments::decide::evidence::{Evidence, History};
 use crate::payments::decide::forgotten::Suspect;
 use crate::payments::decide::history::Sources;
-use crate::payments::error::WaitError;
+use crate::payments::error::{PaymentError, WaitError};
+use crate::payments::record::current::was_mined;
 use crate::payments::record::entry::Entry;
 use crate::payments::record::table::{Active, PaymentTable};
 use crate::payments::record::versions::BURIED;
@@ -69,6 +71,11 @@ impl Decider<'_> {
     /// The payment that this member itself knows under a key. That answers most retries without asking another member.
     pub async fn own_payment(&self, key: &str) -> Result<Option<Txid>, SendError> {
         let mut history = self.sources.own_payment(key)?;
+        if history.entries().next().is_some() && !self.is_paid_in_block(&history) {
+            self.catch_up().await?;
+            history = self.sources.own_payment(key)?;
+        }
+
         if let Some(session) = self.sources.payer.table.cut_off_under(key) {
             history.add_without_rows(Evidence::CutOffHere(session));
         }
@@ -82,9 +89,15 @@ impl Decider<'_> {
         self.follow(history, None).await
     }
 
-    async fn history_under(&self, key: &str, lease: &KeyLease<'_>) -> Result<History, DatabaseError> {
+    async fn history_under(&self, key: &str, lease: &KeyLease<'_>) -> Result<History, SendError> {
         let withdrawal = if lease.was_queued() { self.withdrawal_ahead().await } else { None };
         let mut history = self.sources.payments_under(key, lease).await?;
+        let was_tried = !lease.claims().is_empty() || !lease.gossiped_coins().is_empty();
+        if was_tried && !self.is_paid_in_block(&history) {
+            self.catch_up().await?;
+            history = self.sources.payments_under(key, lease).await?;
+        }
+
         if let Some(ending) = withdrawal {
             history.add_without_rows(Evidence::Withdrawn(ending));
         }
@@ -127,6 +140,19 @@ impl Decider<'_> {
                 Decision::Pay { must_spend } => return Ok(Continue(must_spend)),
             }
         }
+    }
+
+    /// A block or a record that this member lacks may hold another version of the key's payment. Without it, the member would
+    /// return a txid that cannot confirm, or report a conflict that does not exist.
+    async fn catch_up(&self) -> Result<(), PaymentError> {
+        Ok(self.sources.payer.funder.readiness.to_answer_retry().await?)
+    }
+
+    /// Whether the wallet has seen the call's payment in a block, so that later blocks do not change the answer.
+    fn is_paid_in_block(&self, history: &History) -> bool {
+        let Decision::AlreadyPaid { txid, .. } = decide(history, None) else { return false };
+        let wallet = self.sources.payer.ledger.lock();
+        wallet.ledger().get(&txid).is_some_and(|record| was_mined(&wallet, record))
     }
 
     fn is_final(&self, txid: Txid) -> bool {

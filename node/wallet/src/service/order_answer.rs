@@ -45,7 +45,8 @@ fn add_transaction(order: &mut Order, wallet: &Wallet, finding: &Finding) {
     }
 
     // The payment may be in a block that this node has yet to get back, so advice to cancel it would mislead.
-    let seems_unconfirmed = matches!(finding, Finding::Pending { .. } | Finding::Evicted { .. });
+    let seems_unconfirmed =
+        matches!(finding, Finding::Pending { .. } | Finding::Evicted { .. } | Finding::Abandoned { .. });
     if let Some(height) = wallet.gaps().replay_until().filter(|_| seems_unconfirmed) {
         order.message = format!(
             "The payment may already be confirmed: this node has lost blocks in a crash, or is rebuilding its chain. Ask \

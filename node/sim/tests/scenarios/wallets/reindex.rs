@@ -77,26 +77,37 @@ async fn a_reindex_warns_and_resubmits_only_what_was_never_mined() {
     node.manager.shutdown().await;
 }
 
-#[keyless_sim::test]
-async fn nobody_is_advised_to_cancel_an_order_whose_block_is_not_back_yet() {
+/// Pays an order from a coinbase and confirms it. The node then lacks so many of its latest blocks.
+async fn order_stays_paid_without_blocks(count: usize) {
     let (chain, node) = funded().await;
     let client = Client::new(&node.manager, &chain, "operator");
     let txid = client.call("sendtoaddress", order(KEY)).await.unwrap();
     chain.mine(&stranger(1));
     let height = chain.tip().height;
     let mut blocks = begin_reindex(&node, &chain).await;
-    let last = blocks.pop().unwrap();
+    let missing = blocks.split_off(blocks.len().saturating_sub(count));
     blocks.into_iter().for_each(|block| chain.reconnect(block));
     node.manager.directory().load("w", None).await.unwrap();
 
+    assert_eq!(client.call("sendtoaddress", order(KEY)).await.unwrap(), txid);
     let answer = client.call("getpayment", json!([KEY])).await.unwrap();
     let message = answer["message"].as_str().unwrap();
     assert_eq!((&answer["txid"], answer["needs"].as_str()), (&txid, Some("block")), "{answer}");
     assert!(message.contains(&format!("back at height {height}")) && !message.contains("cancel"), "{answer}");
 
-    chain.reconnect(last);
+    missing.into_iter().for_each(|block| chain.reconnect(block));
     assert_eq!(client.call("getpayment", json!([KEY])).await.unwrap()["state"], "confirmed");
     node.manager.shutdown().await;
+}
+
+#[keyless_sim::test]
+async fn nobody_is_advised_to_cancel_an_order_whose_block_is_not_back_yet() {
+    order_stays_paid_without_blocks(1).await;
+}
+
+#[keyless_sim::test]
+async fn an_order_is_not_abandoned_while_its_coinbase_is_not_back_yet() {
+    order_stays_paid_without_blocks(usize::MAX).await;
 }
 
 #[keyless_sim::test]

@@ -1,4 +1,4 @@
-//! What coin selection waits for on a member that is behind.
+//! What coin selection and retries wait for on a member that is behind.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,18 @@ pub(crate) struct Readiness {
 impl Readiness {
     /// Waits for the locks and payments that the member has missed while it was away.
     pub async fn to_select(&self) -> Result<(), Behind> {
-        match self.catch_up.wait_out(CatchUp::lag_of_absence, self.timeout).await {
+        self.wait_out(CatchUp::lag_of_absence).await
+    }
+
+    /// Waits until the ledger shows what the other members have paid, as far as they can be reached.
+    pub async fn to_answer_retry(&self) -> Result<(), Behind> {
+        self.wait_out(CatchUp::lag_of_spends).await?;
+        self.sync.wait_until_synced().await;
+        Ok(())
+    }
+
+    async fn wait_out(&self, lag: fn(&CatchUp) -> Option<Lag>) -> Result<(), Behind> {
+        match self.catch_up.wait_out(lag, self.timeout).await {
             // A draft needs no other member, and a payment's own error names the missing ones.
             Err(Behind(Lag::Contact)) => Ok(()),
             waited => waited,

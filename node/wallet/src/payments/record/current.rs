@@ -118,9 +118,16 @@ pub(crate) fn version<'a>(wallet: &'a Wallet, keys: &Keys, signed: &'a TxRecord)
         |version: &&TxRecord| rivals(wallet, version).next().is_none() && withdrawal(wallet, version.txid).is_none();
 
     possible()
-        .find(|version| version.is_confirmed() || (version.in_mempool() && abandoned_source(wallet, version).is_none()))
+        .find(|version| was_mined(wallet, version))
+        .or_else(|| possible().find(|version| version.in_mempool() && abandoned_source(wallet, version).is_none()))
         .or_else(|| possible().max_by_key(|version| version.order).filter(is_cancellation))
         .or_else(|| possible().find(is_current))
+}
+
+/// Whether a transaction is confirmed, or was in a block that the node has yet to get back. Until then it may look abandoned,
+/// because the coinbase that it spends from is missing too.
+pub(crate) fn was_mined(wallet: &Wallet, record: &TxRecord) -> bool {
+    record.is_confirmed() || wallet.awaits_block_of(&record.txid)
 }
 
 /// A transaction, and the versions that have replaced it.
