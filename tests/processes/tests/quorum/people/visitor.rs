@@ -42,6 +42,9 @@ impl Device {
         let adopt =
             format!("document.cookie = '{cookie}; path=/'; localStorage['keyless-token'] = '{token}' || 'none'");
         self.browser.evaluate(&self.tab, &adopt);
+
+        // Chromium stores a cookie in the background, so a WebSocket could overtake it. Reading the cookies waits for that.
+        self.browser.evaluate(&self.tab, "document.cookie");
     }
 
     /// The encoded reply to a challenge, from the open page.
