@@ -142,8 +142,8 @@ impl Decider<'_> {
         }
     }
 
-    /// A block or a record that this member lacks may hold another version of the key's payment. Without it, the member would
-    /// return a txid that cannot confirm, or report a conflict that does not exist.
+    /// Waits for the blocks and records that this member lacks, since they may hold another version of the key's payment. An
+    /// earlier answer could name a txid that cannot confirm, or a conflict that does not exist.
     async fn catch_up(&self) -> Result<(), PaymentError> {
         Ok(self.sources.payer.funder.readiness.to_answer_retry().await?)
     }

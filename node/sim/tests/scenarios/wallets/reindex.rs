@@ -77,7 +77,7 @@ async fn a_reindex_warns_and_resubmits_only_what_was_never_mined() {
     node.manager.shutdown().await;
 }
 
-/// Pays an order from a coinbase and confirms it. The node then lacks so many of its latest blocks.
+/// Pays an order from a coinbase and confirms it. The node then loses its latest `count` blocks.
 async fn order_stays_paid_without_blocks(count: usize) {
     let (chain, node) = funded().await;
     let client = Client::new(&node.manager, &chain, "operator");

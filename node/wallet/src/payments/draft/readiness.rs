@@ -29,7 +29,7 @@ impl Readiness {
 
     async fn wait_out(&self, lag: fn(&CatchUp) -> Option<Lag>) -> Result<(), Behind> {
         match self.catch_up.wait_out(lag, self.timeout).await {
-            // A draft needs no other member, and a payment's own error names the missing ones.
+            // A draft and a recorded payment need no other member. A new payment's own error names the missing ones.
             Err(Behind(Lag::Contact)) => Ok(()),
             waited => waited,
         }
